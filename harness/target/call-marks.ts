@@ -33,6 +33,13 @@ const BINDINGS = {
   chmod: ['chmod', 'fchmod'],
 };
 
+/** The libraries that only pass a call on to `node:fs`. */
+const WRAPPER = /(^|[(/])node_modules\/(graceful-fs|fs-extra|jsonfile|universalify|mz|thenify|pify)\//;
+/** A helper that writes and its caller tell sites apart. Further frames would mostly split one site by the request that led there. */
+export const SITE_FRAMES = 2;
+
+export const isWrapper = (frame: string): boolean => WRAPPER.test(frame);
+
 /** The frames of a stack that belong to the store, innermost first, each as `function (file:line)` or `file:line`. */
 export function framesOf(stack = ''): string[] {
   // In the package, this file is part of a chunk in another folder than the host.
@@ -44,7 +51,8 @@ export function framesOf(stack = ''): string[] {
     const where = `${relative('', file)}:${line}`;
     frames.push(name ? `${name} (${where})` : where);
   }
-  return frames.slice(0, FRAMES_MAX);
+  // Wrappers must not crowd out the store's frames. The innermost stay, since released names of findings have them.
+  return frames.filter((frame, i) => i < SITE_FRAMES || !isWrapper(frame)).slice(0, FRAMES_MAX);
 }
 
 function mark(kind: string, operand: number | string): void {

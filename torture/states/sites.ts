@@ -7,10 +7,8 @@
  * ordinary work, since other code may make the same calls there.
  */
 import { basename, dirname, join } from 'node:path';
+import { isWrapper, SITE_FRAMES } from '../../harness/target/call-marks.js';
 import type { Change, Operation, Sync, TracedDisk } from '../trace/traced-disk.js';
-
-/** A helper that writes and its caller tell sites apart. Further frames would mostly split one site by the request that led there. */
-const FRAMES = 2;
 
 export interface Site {
   /** Equal for the operations of one site, in all recordings of a run. */
@@ -32,17 +30,28 @@ export function shapeOf(path: string): string {
   );
 }
 
-/** How a finding names a file. */
-export type Naming = (disk: TracedDisk, path: string) => string;
+/** How a finding names a file, and which frames of a stack can name its site. */
+export interface Naming {
+  file(disk: TracedDisk, path: string): string;
+  frames(stack: readonly string[]): readonly string[];
+}
 
-export const STABLE_NAMING: Naming = (disk, path) =>
-  shapeOf(disk.temporaries.has(path) ? join(dirname(path), 'tmp') : path);
-/** Release 0.5.0 kept the letters of a temporary file's name. If they are the same in each run, users have accepted such names. */
-export const RELEASED_NAMING: Naming = (_, path) => withoutNumbers(path);
+export const STABLE_NAMING: Naming = {
+  file: (disk, path) => shapeOf(disk.temporaries.has(path) ? join(dirname(path), 'tmp') : path),
+  // In a wrapper's own callback, the stack has no other frames.
+  frames: (stack) => (stack.every(isWrapper) ? stack : stack.filter((frame) => !isWrapper(frame))),
+};
+/** Users have accepted the names of earlier releases. */
+export const RELEASED_NAMINGS: readonly Naming[] = [
+  // Release 0.5.0 kept the letters of a temporary file's name.
+  { file: (_, path) => withoutNumbers(path), frames: (stack) => stack },
+  // Release 0.6.0 named a site after a wrapper of node:fs.
+  { file: STABLE_NAMING.file, frames: (stack) => stack },
+];
 
 /** The kind of an operation and its file, such as `rename-keyN`. */
 export const labelOf = (disk: TracedDisk, { text, path }: Operation, naming = STABLE_NAMING): string =>
-  `${text.split(' ')[0]}-${path === '.' ? 'directory' : naming(disk, path)}`;
+  `${text.split(' ')[0]}-${path === '.' ? 'directory' : naming.file(disk, path)}`;
 
 /** The function of a frame, or the file of an anonymous one. */
 function functionOf(frame: string): string {
@@ -63,7 +72,7 @@ function findSites(disk: TracedDisk, naming: Naming): Map<Operation, Site> {
     const before = last.label === label ? last.before : last.label;
     latest.set(strand, { label, before });
     previous = label;
-    const frames = operation.call?.stack.slice(0, FRAMES) ?? [];
+    const frames = naming.frames(operation.call?.stack ?? []).slice(0, SITE_FRAMES);
     const name = frames.length > 0 ? frames.map(functionOf).join(':') : `after-${before}`;
     const isAppend = 'disk' in operation && operation.isAppend;
     const phase = disk.phases.findLast(({ fromMs }) => fromMs <= operation.atMs)?.name;
@@ -80,7 +89,7 @@ const fileOf = (operation: Change | Sync): unknown =>
   'disk' in operation ? (operation.named ?? operation.removed ?? operation.inodes[0]) : operation.inode;
 
 const found = new Map(
-  [STABLE_NAMING, RELEASED_NAMING].map((naming) => [naming, new WeakMap<TracedDisk, Map<Operation, Site>>()]),
+  [STABLE_NAMING, ...RELEASED_NAMINGS].map((naming) => [naming, new WeakMap<TracedDisk, Map<Operation, Site>>()]),
 );
 
 /** @param disk a disk whose trace has ended */

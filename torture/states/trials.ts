@@ -9,7 +9,7 @@ import { seenFrom } from './choice.js';
 import { type CrashState, imageAfter, type Loss } from './crash-state.js';
 import { isPossibleOnExt4 } from './ext4.js';
 import { type Evidence, keepImage } from './kept-image.js';
-import { labelOf, type Naming, RELEASED_NAMING, SiteCoverage, STABLE_NAMING, siteOf } from './sites.js';
+import { labelOf, type Naming, RELEASED_NAMINGS, SiteCoverage, STABLE_NAMING, siteOf } from './sites.js';
 import { around, describeState, labelled, lastChangeOf, listSteps, stackLines, stepsOf, suspectsOf } from './story.js';
 import type { Recording, Scene, Subject } from './subject.js';
 import type { Symptom } from './verdict.js';
@@ -133,7 +133,8 @@ export class Trials {
     const isFailure =
       !trial.isBeyondPromises && (isOnExt4 || losesUnderLoad || this.#subject.plan.fileSystem === 'posix');
     const name = nameOf(trial, symptom, rootLosses(state));
-    this.#findings.alias(name, nameOf(trial, symptom, rootLosses(state), RELEASED_NAMING));
+    for (const naming of RELEASED_NAMINGS)
+      this.#findings.alias(name, nameOf(trial, symptom, rootLosses(state), naming));
     if ((isFailure ? this.#findings : this.warnings).has(name)) return isFailure ? 'failed' : 'warned';
     if (isFailure && !this.#findings.accepts(name)) {
       const { error } = trial;

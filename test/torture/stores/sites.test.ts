@@ -1,6 +1,6 @@
 // Faults reach each call site, and a report leads back to the site.
 import { execFileSync, spawnSync } from 'node:child_process';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { findProgram } from '../../../harness/programs.js';
@@ -44,6 +44,27 @@ test('a report names the line that wrote, its sync and the line of the check, an
   const second = await verdictOf(file, { accept: ['crash-states:loss:write-log:refund:workload'] });
   expect(second).toMatch(/at order \(store.mjs:2\).*sync +running: the fsync of log\n +at \S+ \(store.mjs:9\)/s);
   expect(await verdictOf(file, { accept: ['crash-states:loss:write-log'] })).toBe('passed');
+});
+
+test('a site is named outside the wrappers of node:fs, and its released name is still accepted', async () => {
+  const folder = join(out, 'node_modules/graceful-fs');
+  mkdirSync(folder, { recursive: true });
+  writeFileSync(
+    join(folder, 'index.mjs'),
+    `import fs from 'node:fs';
+    function retry(path, depth) { if (depth > 0) retry(path, depth - 1); else fs.appendFileSync(path, 'x'); }
+    export function append(path) { retry(path, 7); }`,
+  );
+  const file = moduleOf(`import fs from 'node:fs';
+    import { append } from '${folder}/index.mjs';
+    function saveOrder(data) { append(data + '/log'); }
+    export default {
+      prepare: ({ data }) => fs.writeFileSync(data + '/log', ''),
+      workload({ data, promise }) { saveOrder(data); promise(1); },
+      check({ data, promised }) { if (fs.statSync(data + '/log').size < promised.length) throw new Error('too short'); },
+    };`);
+  expect(await verdictOf(file)).toContain('finding  crash-states:loss:write-log:saveOrder:workload');
+  expect(await verdictOf(file, { accept: ['crash-states:loss:write-log:retry:retry'] })).toBe('passed');
 });
 
 const hasStacks = spawnSync('strace', ['-k', '-e', 'trace=none', 'true']).status === 0;
