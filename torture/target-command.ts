@@ -10,7 +10,7 @@ import { replayImage } from './states/kept-image.js';
 import { aboutFault, TARGET_FAULTS } from './target/faults.js';
 import type { TargetOptions } from './target/options.js';
 import { planTarget } from './target/plan.js';
-import { targetExitCode, targetText } from './target/report.js';
+import { filedText, targetExitCode } from './target/report.js';
 import { runTarget } from './target/run.js';
 
 export interface TargetFlags extends Omit<TargetOptions, 'outageMs' | 'patienceMs'> {
@@ -87,7 +87,7 @@ export async function runTargetCommand(file: string, flags: TargetFlags): Promis
   for (let run = 0; run < repeat || performance.now() < endMs; run++) {
     const next = (seed + Math.floor(run / repeat)) % (MAX_SEED + 1);
     const report = await runTarget(plan, next, show).finally(() => status.end());
-    process.stdout.write(`${json ? JSON.stringify({ ...about(), ...report }) : targetText(report)}\n`);
+    process.stdout.write(`${json ? JSON.stringify({ ...about(), ...report }) : filedText(report, plan.out)}\n`);
     if (targetExitCode(report) === 0) continue;
     process.exitCode = targetExitCode(report);
     // After an inconclusive run, another may still find a broken promise.

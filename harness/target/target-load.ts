@@ -62,6 +62,8 @@ export class TargetLoad {
   #onSurge: (() => void) | undefined;
   /** Sends a record through each node whose producer is connected. */
   readonly #senders = new Map<number, () => Sending | undefined>();
+  /** The records that each node served in the last complete read of the log. */
+  #served: readonly ReadonlySet<string>[] = [];
   #isProducing = true;
   #isConsuming = true;
   #isIdle = false;
@@ -225,7 +227,15 @@ export class TargetLoad {
       next === from && [...this.#last.values()].every(({ value }) => values.has(value));
     const found: Set<string>[] = [];
     for (const reader of this.#readers) found.push(await reader.readAll(isEnough, COPIES_MAX * this.#sends, onRead));
+    this.#served = found;
     this.losses.audited(begin, (value) => found.every((values) => values.has(value)));
+  }
+
+  /** The nodes that have and that lack a record, by the last complete read of the log. A queue has neither. */
+  copiesOf(value: string): { have: number[]; lack: number[] } {
+    const ids = this.#cluster.nodeIds.slice(0, this.#served.length);
+    const has = (id: number): boolean => this.#served[id - 1]!.has(value);
+    return { have: ids.filter(has), lack: ids.filter((id) => !has(id)) };
   }
 
   #untilDelivery(isDone: () => boolean): Promise<void> {

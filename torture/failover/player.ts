@@ -44,6 +44,8 @@ export interface Controls {
 export interface PlayedStep {
   /** Milliseconds since 1970. */
   readonly atMs: number;
+  /** When the step began, on the history's clock. */
+  readonly began: number;
   readonly text: string;
 }
 
@@ -62,7 +64,8 @@ export interface Played {
   readonly whyNoMajority: string | undefined;
 }
 
-const named = (ids: readonly number[]): string => `node${ids.length > 1 ? 's' : ''} ${ids.toSorted().join(', ')}`;
+export const named = (ids: readonly number[]): string =>
+  `node${ids.length > 1 ? 's' : ''} ${ids.toSorted().join(', ')}`;
 const counted = (records: number): string => `${records} record${records === 1 ? '' : 's'}`;
 
 /** Waits until the nodes accept connections. Some brokers do so only once they have a leader, so the wait may end without that. */
@@ -217,14 +220,15 @@ export class Player implements Played {
 
   /** Resolves in the instant of the last acknowledgement, when only the leader knows of that commit. */
   async #write(id: number, records: number): Promise<void> {
-    const endMs = performance.now() + WRITE_MS_MAX;
+    const began = performance.now();
+    const endMs = began + WRITE_MS_MAX;
     let stored = 0;
     while (stored < records && performance.now() < endMs) {
       const outcomes = await Promise.all(this.#send(id, Math.min(BATCH_RECORDS, records - stored)));
       stored += outcomes.filter(Boolean).length;
       if (outcomes.includes(false)) await this.#target.module.failure.or(delay(POLL_MS));
     }
-    this.#note(`write ${counted(stored)}`);
+    this.#note(`write ${counted(stored)}`, began);
     if (stored < records) this.notTried.add(`a write of ${counted(records)} in a failover: the broker took too long`);
   }
 
@@ -338,8 +342,8 @@ export class Player implements Played {
     timer.abort();
   }
 
-  #note(text: string): void {
-    this.steps.push({ atMs: Date.now(), text });
+  #note(text: string, began = performance.now()): void {
+    this.steps.push({ atMs: Date.now(), began, text });
   }
 }
 

@@ -1,6 +1,8 @@
 /** Turns what the checkers found in a run on a target into the lines of its failure. One loss is one anomaly. */
 import { whole } from '../../harness/report/format.js';
 import type { LostRecord } from '../../harness/target/losses.js';
+import type { TargetLoad } from '../../harness/target/target-load.js';
+import { named } from '../failover/player.js';
 
 export interface TimedAnomaly {
   readonly anomaly: string;
@@ -21,6 +23,7 @@ export function withLosses(
   found: readonly TimedAnomaly[],
   lost: readonly LostRecord[],
   lineOf: (value: string) => number,
+  copiesOf: TargetLoad['copiesOf'],
 ): readonly TimedAnomaly[] {
   if (lost.length === 0) return found;
   const sends = new Set(lost.map(({ value }) => lineOf(value)));
@@ -28,13 +31,18 @@ export function withLosses(
     ...lost.map((record) => ({
       anomaly: 'lost-write',
       ms: record.time,
-      message: lossText(record),
+      message: lossText(record) + copiesText(copiesOf(record.value)),
       lines: [lineOf(record.value)],
     })),
     ...found.filter(
       ({ anomaly, lines }) => !SIGNS_OF_LOSS.includes(anomaly) && !lines?.some((line) => sends.has(line)),
     ),
   ];
+}
+
+function copiesText({ have, lack }: ReturnType<TargetLoad['copiesOf']>): string {
+  if (lack.length === 0) return '';
+  return ` on ${named(lack)}${have.length > 0 ? `, but not on ${named(have)}` : ''}`;
 }
 
 function lossText({ value, time, suspects }: LostRecord): string {

@@ -1,4 +1,6 @@
 /** The printed report of a run on a target. */
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { gravestExitCode } from '../../harness/exit-codes.js';
 import { duration, whole } from '../../harness/report/format.js';
 import { printableLines } from '../../src/input/terminal-text.js';
@@ -15,6 +17,22 @@ function byReason(label: string, faults: TargetReport['skipped']): string[] {
     const names = new Set(faults.filter((one) => one.reason === reason).map(({ fault }) => fault));
     return `${label} ${[...names].join(', ')}: ${reason}`;
   });
+}
+
+/** The text of a run for the terminal. What a pass has not tried goes to a file in `out`, with the rest of its report. */
+export function filedText(report: TargetReport, out: string): string {
+  if (targetExitCode(report) !== 0 || !report.notTried?.length) return targetText(report);
+  // The file is not in the run's folder, which may hold an earlier failure of the same seed.
+  const file = join(out, `target-${report.setting}-${report.seed}.txt`);
+  try {
+    mkdirSync(out, { recursive: true });
+    writeFileSync(file, `${targetText(report)}\n`);
+  } catch (error) {
+    const warning = `cannot write ${file}: ${(error as Error).message}`;
+    return targetText({ ...report, warnings: [...(report.warnings ?? []), warning] });
+  }
+  const { length } = report.notTried;
+  return targetText({ ...report, notTried: [`${length} omission${length === 1 ? '' : 's'}, listed in ${file}`] });
 }
 
 export function targetText(report: TargetReport): string {

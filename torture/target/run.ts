@@ -1,7 +1,6 @@
 /** One run on a target: the failovers, the traced stages, the other faults under load, and one report on all. */
 import { existsSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { stepLines } from '../failover/player.js';
 import { shrinkSchedule } from '../failover/shrink.js';
 import { Findings } from '../outcome/findings.js';
 import { gapsOf } from './coverage.js';
@@ -43,8 +42,9 @@ export async function runTarget(
       if (live.failure !== undefined) {
         const isKnown = live.names.every((name) => findings.accepts(name) || findings.has(name));
         const strike = strikes[struck + live.struck - 1];
-        const lines = isKnown ? [] : await scheduleLines(livePlan, seed, strike, live, into, onProgress);
-        const message = [live.failure.message, ...lines].join('\n');
+        const message = isKnown
+          ? live.failure.message
+          : await shortestMessage(livePlan, seed, strike, live, into, onProgress);
         for (const name of live.names) findings.add(name, { ...live.failure, message });
       }
       parts.push(live);
@@ -103,18 +103,23 @@ export async function runTarget(
   };
 }
 
-/** The steps of the shortest schedule that fails like a failover has. There are none if another kind of fault failed. */
-async function scheduleLines(
+/** The failure's message. That of a failover comes wholly from the shortest schedule that fails like it. */
+async function shortestMessage(
   plan: TargetPlan,
   seed: number,
   strike: TargetStrike | undefined,
-  { played, failure }: TrialResult,
+  { played, failure, names }: TrialResult,
   savedIn: string,
   onProgress: (text: string) => void,
-): Promise<string[]> {
-  if (played === undefined || strike === undefined) return [];
+): Promise<string> {
+  let { message } = failure!;
+  if (played === undefined || strike === undefined) return message;
   const folder = join(savedIn, 'shrunk');
-  let shortest = played;
+  const origin = `shrunk from ${played.steps.length} steps; the times and lines are those of the history in ${folder}`;
+  const failsAlike = (again: TrialResult | undefined): again is TrialResult =>
+    again?.played !== undefined &&
+    again.failure?.kind === failure!.kind &&
+    again.names.some((name) => names.includes(name));
   // Each attempt at a cluster that hangs would take the whole patience.
   const failed = failure!.kind === 'correctness' || failure!.kind === 'crash' ? played.rounds : [];
   await shrinkSchedule(
@@ -125,15 +130,14 @@ async function scheduleLines(
       await replacing(folder, async () => {
         // A cluster that does not start this time must not take the place of the finding.
         again = await runLive(plan, seed, [{ ...strike, schedule }], folder, () => {}).catch(() => undefined);
-        if (again?.failure?.kind !== failure!.kind) rmSync(folder, { recursive: true, force: true });
+        if (!failsAlike(again)) rmSync(folder, { recursive: true, force: true });
       });
-      if (again?.played === undefined || again.failure?.kind !== failure!.kind) return undefined;
-      shortest = again.played;
-      return shortest.rounds.map(({ round }) => round);
+      if (!failsAlike(again)) return undefined;
+      message = `${again.failure!.message}\n${origin}`;
+      return again.played!.rounds.map(({ round }) => round);
     },
   );
-  const origin = `, shrunk from ${played.steps.length} steps; its history is in ${folder}`;
-  return ['', `schedule of ${strike.fault}${shortest === played ? '' : origin}`, ...stepLines(shortest.steps)];
+  return message;
 }
 
 /**

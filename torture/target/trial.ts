@@ -15,6 +15,7 @@ import { checkHistoryFile, checkHistoryStream } from '../checker/history-file.js
 import type { Operation } from '../checker/operation.js';
 import { type Played, stepLines } from '../failover/player.js';
 import { generateSchedule } from '../failover/schedule.js';
+import { eventsOf, type StoryEvent, storyLines } from '../failover/story.js';
 import { causedBy, type Failure, failureOf, whyOutOfSpace } from '../outcome/blame.js';
 import { Timeline } from '../outcome/timeline.js';
 import { HistoryRecorder } from '../processes/load/history-recorder.js';
@@ -65,6 +66,8 @@ export class Trial {
   #lost: number | undefined;
   #auditMs = 0;
   #played: Played | undefined;
+  /** The history lines that show the first anomaly. */
+  #cited: readonly number[] = [];
   #isCutShort = false;
 
   /** Starts the load. The history is written to `folder`. */
@@ -104,10 +107,7 @@ export class Trial {
     const failures = [await this.#judge(), this.#blame(error)].filter((failure) => failure !== undefined);
     for (const { kind } of failures)
       if (kind !== 'correctness' || this.#names.size === 0) this.#names.add(`${this.#lastFault}:${kind}`);
-    const faults = this.#struck.map(
-      (one) => `${this.#at(one.atMs).padStart(9)}  ${describeStrike({ ...one, nemesis: one.fault })}`,
-    );
-    const message = [...failures.map((failure) => failure.message), '', 'faults', ...faults].join('\n');
+    const message = [...failures.map((failure) => failure.message), ...this.#story()].join('\n');
     if ((this.#isCutShort || this.#struck.length < strikes.length) && error === undefined && failures.length === 0) {
       this.#doubt('acknowledged records were missing after it, and returned later: a longer --patience may help');
     }
@@ -125,6 +125,25 @@ export class Trial {
       permitted: this.#permitted,
       ...(failures[0] && { failure: { kind: failures[0].kind, message } }),
     };
+  }
+
+  /** The faults so far, and the steps of the last one if it was a failover. */
+  #story(): string[] {
+    const faults = this.#struck.map(
+      (one) => `${this.#at(one.atMs).padStart(9)}  ${describeStrike({ ...one, nemesis: one.fault })}`,
+    );
+    if (this.#played === undefined) return ['', 'faults', ...faults];
+    const steps = ['', `schedule of ${this.#lastFault}`, ...storyLines(this.#played.steps, this.#recordEvents())];
+    return faults.length > 1 ? ['', 'faults', ...faults, ...steps] : steps;
+  }
+
+  /** What happened to the first record whose send the first anomaly cites. */
+  #recordEvents(): StoryEvent[] {
+    if (this.#cited.length === 0) return [];
+    const lines = readFileSync(this.#history.path, 'utf8').trimEnd().split('\n');
+    const history = lines.map((line) => JSON.parse(line) as Operation);
+    const send = this.#cited.map((line) => history[line - 1]).find((operation) => operation?.op === 'send');
+    return send === undefined ? [] : eventsOf(String(send.value), history, this.#lineTimes);
   }
 
   #note(operation: Operation): void {
@@ -284,8 +303,14 @@ export class Trial {
       .filter(({ anomaly }) => anomaly !== 'stuck')
       .map((one) => ({ ...one, ms: this.#lineTimes[one.lines[0]! - 1]! }));
     const lost = this.#forbiddenLosses;
-    const anomalies = withLosses([...found, ...this.#queue.anomalies], lost, (value) => this.#sendLines.get(value)!);
+    const anomalies = withLosses(
+      [...found, ...this.#queue.anomalies],
+      lost,
+      (value) => this.#sendLines.get(value)!,
+      (value) => this.#load.copiesOf(value),
+    );
     if (anomalies.length === 0) return undefined;
+    this.#cited = anomalies[0]!.lines ?? [];
     for (const { anomaly, ms } of anomalies) this.timeline.mark(anomaly, ms);
     // Losses are sought after each fault. Other anomalies may be noticed several faults later.
     for (const { anomaly } of anomalies)

@@ -92,7 +92,7 @@ test.concurrent.for([
   [
     'leader-commits-alone',
     ['crash-states', 'lone-leader'],
-    /^FAILED.*schedule of lone-leader.* \d+\. kill node.*finding +lone-leader:lost-write.*skipped crash-states/s,
+    /^FAILED.* on nodes? \d.*schedule of lone-leader(?=.* \d+\. kill node).*> \S+ is acknowledged .*by node \d.*finding +lone-leader:lost-write.*skipped crash-states/s,
   ],
   ['raft', ['lone-leader'], /, 0 lost.*passed/s],
   ['raft', ['stale-node'], /, 0 lost.*passed/s],

@@ -1,9 +1,12 @@
 // Which losses and deliveries a target's promises permit.
-import { expect, test } from 'vitest';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
 import { Losses, type LossFault } from '../../../harness/target/losses.js';
 import type { TargetPromises } from '../../../harness/target/target.js';
 import { QueueVerdict } from '../../../torture/target/queue-verdict.js';
-import { targetText } from '../../../torture/target/report.js';
+import { filedText, targetText } from '../../../torture/target/report.js';
 
 const fault = (kind: LossFault['kind'], begin: number, nodes = 3): LossFault => ({
   kind,
@@ -50,6 +53,17 @@ test('a summary does not say "0 lost" beside a loss', () => {
   expect(targetText(report)).toContain(', 0 lost');
   expect(targetText({ ...report, warnings: [message] })).not.toContain('0 lost');
   expect(targetText({ ...report, findings: [{ name: 'full', message, isAccepted: true }] })).not.toContain('0 lost');
+});
+
+test('a pass lists its omissions in a file, or prints them if it cannot write one', () => {
+  const out = mkdtempSync(join(tmpdir(), 'varve-report-'));
+  onTestFinished(() => rmSync(out, { recursive: true }));
+  const notTried = ['a torn write', 'an error'];
+  const report = { setting: 'a', seed: 1, tookMs: 1, acknowledged: 9, happened: {}, skipped: [], notTried };
+  const file = join(out, 'target-a-1.txt');
+  expect(filedText(report, out).match(/^not tried.*/gm)).toEqual([`not tried: 2 omissions, listed in ${file}`]);
+  expect(readFileSync(file, 'utf8')).toContain('not tried: a torn write\nnot tried: an error');
+  expect(filedText(report, file)).toMatch(/not tried: an error\nwarning: cannot write/);
 });
 
 test('a message that is consumed before its confirmation arrives is not lost', () => {
