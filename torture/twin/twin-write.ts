@@ -17,6 +17,9 @@ export function twinWrite(
       file.writeZeros(position, position + count);
       return;
     }
+    // A write beyond the end zeroes the gap first, and XFS can store that with the size of a page's end.
+    for (const pageEnd of [pageOf(file.size) + PAGE_BYTES, pageOf(position)])
+      if (count > 0 && pageEnd <= position) file.allocate(pageEnd);
     // An append that crosses a page grows its file in steps, so a power cut can leave a size in its middle.
     const first = Math.min(count, pageOf(Math.max(position, file.size)) + PAGE_BYTES - position);
     file.write(position, source, 0, first);
