@@ -15,10 +15,10 @@ test("a write that waits for all replicas includes the slow follower's round tri
   const { delayMs, loads } = findings.slowFollower;
   expect(findings.failures).toEqual([]);
   expect(loads.map(({ settings, rounds }) => [settings.minInSyncReplicas, rounds.length])).toEqual([
-    [undefined, 3],
-    [3, 3],
-    [undefined, 3],
-    [3, 3],
+    [undefined, 2],
+    [3, 2],
+    [undefined, 2],
+    [3, 2],
   ]);
   // The emulation sets this lower bound, however fast the machine is.
   for (const { p50Ms } of [loads[1], loads[3]]) expect(p50Ms).toBeGreaterThan(delayMs);
