@@ -224,11 +224,11 @@ export class MovedMachine {
       for (let number = 0; !this.#isStopped && session.ended === undefined && number < 40; ) {
         for (let burst = random.below(4); burst > 0; burst--) {
           const command = { id: ++this.#lastId, number: number++ };
-          pending.push(this.#expect(command, session.submit(command)));
-          if (command.id % 5 === 0) pending.push(this.#askAfter(command, session));
+          pending.push(this.#guard(node, this.#expect(command, session.submit(command))));
+          if (command.id % 5 === 0) pending.push(this.#guard(node, this.#askAfter(command, session)));
           if (random.chance(0.5)) await sleep(environment, random.next() * 3);
         }
-        if (random.chance(0.3)) pending.push(this.#call(handle));
+        if (random.chance(0.3)) pending.push(this.#guard(node, this.#call(handle)));
         await sleep(environment, random.next() * 2 * SUBMIT_EVERY_MS);
       }
       if (session.ended?.code === 'SESSION_EXPIRED') this.happened['machine sessions expired']++;
@@ -240,7 +240,7 @@ export class MovedMachine {
   #askAfter({ id }: Command, session: MachineSession<Sequence>): Promise<void> {
     const check = (count: number): void =>
       assert(this.#order.slice(0, count).includes(id), `a question missed command ${id} of its session`);
-    return this.#guard(session.ask(undefined).then(check));
+    return session.ask(undefined).then(check);
   }
 
   /** Submits a command without a session or runs a query, at random. */
@@ -250,24 +250,25 @@ export class MovedMachine {
       return this.#expect(command, handle.submit(command));
     }
     const before = this.#answered;
-    return this.#guard(
-      handle.ask(undefined).then((count) => assert(count >= before, `a question saw ${count} of ${before} commands`)),
-    );
+    return handle
+      .ask(undefined)
+      .then((count) => assert(count >= before, `a question saw ${count} of ${before} commands`));
   }
 
   #expect({ id }: Command, answer: Promise<number>): Promise<void> {
-    return this.#guard(
-      answer.then((position) => {
-        assert.equal(this.#order[position], id, `command ${id} got the answer of another one`);
-        this.#answered = Math.max(this.#answered, position + 1);
-        this.happened['machine answers']++;
-      }),
-    );
+    return answer.then((position) => {
+      assert.equal(this.#order[position], id, `command ${id} got the answer of another one`);
+      this.#answered = Math.max(this.#answered, position + 1);
+      this.happened['machine answers']++;
+    });
   }
 
-  #guard(call: Promise<void>): Promise<void> {
+  /** A handle reports a failed disk by its own code, which is right only on the node that has it. */
+  #guard(node: Node, call: Promise<void>): Promise<void> {
     return call.catch((error: unknown) => {
-      if (!(error instanceof VarveError && EXPECTED.has(error.code))) this.#options.fail(error);
+      const code = error instanceof VarveError ? error.code : '';
+      if (code === 'DISK_FAILED' && node.status().diskFailure !== '') return;
+      if (!EXPECTED.has(code)) this.#options.fail(error);
     });
   }
 }
