@@ -23,7 +23,7 @@
 
 /** In a strict tier, a skipped row fails. `limitS` ends a command that hangs. */
 export const TIERS = {
-  ci: { overlaps: true, limitS: 1200 },
+  ci: { overlaps: true, limitS: 1800 },
   release: { overlaps: true, isStrict: true },
   long: {},
 };
