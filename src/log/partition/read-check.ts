@@ -61,7 +61,8 @@ export class ReadCheck {
       const segment = list.all[i]!;
       const length = Math.min(to, segment.place + segment.length) - place;
       if (length <= 0) continue;
-      const intact = this.#scan(segment, place - segment.place, length, next);
+      const isOneEpoch = this.#isOneEpoch(Math.max(offset, segment.base), Math.min(locator.next, segment.end) - 1);
+      const intact = this.#scan(segment, place - segment.place, length, next, isOneEpoch);
       place += intact.bytes;
       next = intact.next;
       if (intact.fault === undefined) continue;
@@ -79,17 +80,28 @@ export class ReadCheck {
     return this.#newerMs > oldestMs && offset >= this.#newerOffset;
   }
 
-  /** @param expected base offset of the first batch; −1: any. @returns where the intact batches end, and why */
+  #isOneEpoch(firstOffset: number, lastOffset: number): boolean {
+    const epoch = this.#epochAt(firstOffset);
+    return epoch !== undefined && epoch === this.#epochAt(lastOffset);
+  }
+
+  /**
+   * @param expected base offset of the first batch; −1: any
+   * @param isOneEpoch whether the log has one epoch for the whole range, so that the scan need list only its first and last batch
+   * @returns where the intact batches end, and why
+   */
   #scan(
     segment: Segment,
     position: number,
     length: number,
     expected: number,
+    isOneEpoch: boolean,
   ): { bytes: number; next: number; fault: string | undefined } {
     const bytes = segment.view(position, length);
     const scan = (endsOnly: boolean): ScanResult => scanBatches(bytes, 0, length, expected, -1, ALL_BATCHES, endsOnly);
-    const ends = scan(true);
-    const { end, validEnd, batches } = this.#hasOneEpoch(ends.batches) ? ends : scan(false);
+    const first = scan(isOneEpoch);
+    // If an end has another epoch than the log, a batch is corrupted, and only the whole list shows which one is the first.
+    const { end, validEnd, batches } = isOneEpoch && !this.#hasOneEpoch(first.batches) ? scan(false) : first;
     let next = expected;
     for (let at = 0; at < batches.length; at += SCAN_STRIDE) {
       const baseOffset = batches[at + 2]!;
@@ -105,7 +117,7 @@ export class ReadCheck {
   #hasOneEpoch(ends: Float64Array): boolean {
     if (ends.length <= SCAN_STRIDE) return true;
     const epoch = ends[4];
-    return [0, SCAN_STRIDE].every((at) => ends[at + 4] === epoch && this.#epochAt(ends[at + 2]!) === epoch);
+    return [0, SCAN_STRIDE].every((at) => ends[at + 4] === epoch && this.#epochAt(ends[at + 3]!) === epoch);
   }
 
   readonly #epochAt = (offset: number): number | undefined => this.#log.cursors.knownEpochAt(offset);

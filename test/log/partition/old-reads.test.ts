@@ -2,8 +2,10 @@
 import { closeSync, openSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
+import { addon } from '../../../src/disk/addon.js';
 import { BatchBuilder, openStore } from '../../../src/main.js';
 import { Segment } from '../../../src/segment/segment.js';
+import { requireAddon } from '../../requirements.js';
 import { temporaryDirectory } from '../crash-image.js';
 
 const OPTIONS = { replicated: true, segmentBytes: 2 ** 20 };
@@ -67,4 +69,31 @@ test('a read across a change of epoch ends before a batch that has the later epo
   writeSync(descriptor, Buffer.of(3), 0, 1, sum(sizes.slice(0, 699)) + 15);
   closeSync(descriptor);
   expect(log.viewsFrom(600, 200_000, 'end').nextOffset).toBe(699);
+});
+
+test.for([
+  ['before', 699],
+  ['at', 700],
+  ['after', 701],
+])('a read across a change of epoch ends at a batch with a wrong CRC %s the change', async ([, offset]) => {
+  const { log, sizes, file } = await oldLog();
+  const descriptor = openSync(file, 'r+');
+  writeSync(descriptor, Buffer.of(0xff), 0, 1, sum(sizes.slice(0, offset + 1)) - 2);
+  closeSync(descriptor);
+  expect(log.viewsFrom(600, 200_000, 'end').nextOffset).toBe(offset);
+  expect(() => log.viewsFrom(offset, 200_000, 'end')).toThrow(expect.objectContaining({ code: 'CORRUPT_LOG' }));
+});
+
+test.for([
+  ['within an epoch', 10, 600],
+  ['across a change of epoch', 600, 800],
+  ['across several epochs and segments', 600, 2200],
+])('a read %s checks the CRC of each batch once', async ([, from, to]) => {
+  requireAddon();
+  const { log, sizes } = await oldLog();
+  const scans = vi.spyOn(addon(), 'scanBatches');
+  onTestFinished(() => scans.mockRestore());
+  const bytes = sum(sizes.slice(from, to));
+  expect(log.viewsFrom(from, bytes, 'end').nextOffset).toBe(to);
+  expect(sum(scans.mock.calls.map(([, start, limit]) => limit - start))).toBe(bytes);
 });
