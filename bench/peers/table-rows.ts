@@ -71,7 +71,9 @@ export interface Work {
   readonly clients?: number;
   /** Settings of the Java producer, which is then the only client. */
   readonly producer?: Fields;
-  /** Makes a sustained load a production load: TLS on every connection, and this many consumers. */
+  /** Puts TLS on every connection. */
+  readonly hasTls?: boolean;
+  /** Makes a sustained load a production load, with this many consumers. */
   readonly readers?: number;
   /** Sets the rate to a share of what Kafka took in an earlier workload. */
   readonly shareOf?: { readonly work: Work; readonly share: number };
@@ -175,7 +177,7 @@ const PRODUCTION_LOADS = [
 /** The loads of a cluster that follows the production guide and the benchmark's advice. */
 function productionRows({ rounds, seconds }: SustainedOptions): TableRow[] {
   return PRODUCTION_LOADS.flatMap(([id, name, load]): TableRow[] => {
-    const work = { ...load, window: KEYED.window, readers: 3, sustained: { rounds, seconds } };
+    const work = { ...load, window: KEYED.window, hasTls: true, readers: 3, sustained: { rounds, seconds } };
     const full = row(`production-${id}`, `production, ${name}`, work);
     const shareOf = { work: full.work, share: PRODUCTION_SHARE };
     const paced = row(full.id, `${full.title}, ${PRODUCTION_SHARE} of Kafka's rate`, { ...work, shareOf });
@@ -189,14 +191,17 @@ function productionRows({ rounds, seconds }: SustainedOptions): TableRow[] {
 }
 
 /** What the servers pay to send a cached backlog. A batch has room for its header besides its records. */
-const REREAD: readonly TableRow[] = [256, 16, 1].map((kib) =>
-  row('reread', `reread batches of ${kib} KiB: server CPU`, {
-    consumes: true,
-    partitions: 48,
-    window: KEYED.window,
-    producer: { 'batch.size': kib * 1024 + 176, 'linger.ms': 1000 },
-    figure: 'serverCpuUs',
-  }),
+const REREAD: readonly TableRow[] = [false, true].flatMap((hasTls) =>
+  [256, 16, 1].map((kib) =>
+    row(hasTls ? 'reread-tls' : 'reread', `reread batches of ${kib} KiB${hasTls ? ' over TLS' : ''}: server CPU`, {
+      consumes: true,
+      partitions: 48,
+      window: KEYED.window,
+      hasTls,
+      producer: { 'batch.size': kib * 1024 + 176, 'linger.ms': 1000 },
+      figure: 'serverCpuUs',
+    }),
+  ),
 );
 
 function allRows(options: SustainedOptions): TableRow[] {
@@ -229,7 +234,7 @@ export function rowsNamed(names: readonly string[], options = SUSTAINED_DEFAULTS
  * client call use only Varve's client, and sustained rows only the Java client.
  */
 export function columnsOf({ work, call }: TableRow): Column[] {
-  if (work.readers) return [TLS_COLUMN];
+  if (work.hasTls) return [TLS_COLUMN];
   const hasKafkaSync = !work.consumes && !work.clients && !(work.sustained && work.rate);
   const only = (call && 'varve') ?? ((work.sustained || work.producer) && 'listener');
   return COLUMNS.filter(

@@ -38,8 +38,11 @@ const OVERHEAD_SECONDS = 2;
 const PROBE_SECONDS = 10;
 /** Scales down the warm-up of consumer loads, which run far less code than a replicated write. */
 const CONSUMER_WARM_UP = 0.25;
-/** The reread rows compare the servers' CPU, of which a JIT compiler would be most. */
-const REREAD_WARM_UP = 5;
+/**
+ * The reread rows compare the servers' CPU, of which a JIT compiler would be most. A system's first row has the long warm-up, from
+ * which its later ones profit.
+ */
+const REREAD_WARM_UP = { first: 8, later: 1 };
 /** Half of a production load's warm-up runs at this rate, which leaves CPU for the compilers. */
 const WARM_UP_RATE = 2000;
 /** In shorter slices, that warm-up would be mostly TLS handshakes. */
@@ -176,8 +179,7 @@ export class TableRun {
       return (await measureLoad(this.#subject(work, entry), load, { ...plan, seconds })).figures;
     };
     if (work.consumes)
-      for (const entry of entries)
-        await consume(entry, firstLoadSeconds(plan) * (isReread(work) ? REREAD_WARM_UP : CONSUMER_WARM_UP));
+      for (const entry of entries) await consume(entry, firstLoadSeconds(plan) * this.#consumerWarmUp(work));
 
     const found = Object.fromEntries(entries.map(({ name }): [string, Figures[]] => [name, []]));
     const steps = entries.map((entry) => ({
@@ -207,6 +209,12 @@ export class TableRun {
       );
     }
     return found;
+  }
+
+  #consumerWarmUp(work: Work): number {
+    if (!isReread(work)) return CONSUMER_WARM_UP;
+    const first = [...this.#works.keys()].find((other) => isReread(other) && other.hasTls === work.hasTls);
+    return work === first ? REREAD_WARM_UP.first : REREAD_WARM_UP.later;
   }
 
   /** Waits for the servers to go idle: they keep deleting a topic after they have answered, which would slow the next measurement. */

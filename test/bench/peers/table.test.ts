@@ -139,3 +139,12 @@ test("the driver of Varve's client stores what it counts, and reads it more than
     expect(await runUntil(2 * stored)).toBeGreaterThanOrEqual(2 * stored);
   }
 });
+
+test.for([
+  ['reread', ['listener', 'kafka']],
+  ['reread-tls', ['listenerTls', 'kafkaTls']],
+] as const)('%s compares the Java consumer on both systems at three batch sizes', ([name, systems]) => {
+  const works = [...entriesByWork(rowsNamed([name]))];
+  expect(works.map(([{ producer }]) => producer?.['batch.size'])).toEqual([262_320, 16_560, 1200]);
+  for (const [, entries] of works) expect(entries.map(({ setup }) => setup.system)).toEqual(systems);
+});
