@@ -155,10 +155,6 @@ export class BenchCluster {
     for (const topic of FLUSH_MODES.map(topicOf)) await this.#leadOn(node, topic, 0);
   }
 
-  leadOnFirstNode(topic: string, partition: number): Promise<void> {
-    return this.#leadOn(1, topic, partition);
-  }
-
   async #leadOn(node: number, topic: string, partition: number): Promise<void> {
     await this.#until(`node ${node} to lead ${topic}`, async () => {
       if ((await this.leader(topic, partition)) === node) return true;

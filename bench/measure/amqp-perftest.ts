@@ -1,7 +1,7 @@
 /**
  * RabbitMQ's PerfTest against three nodes of RabbitMQ and then of Varve: quorum queues, persistent messages of 1 KiB, confirms and
  * acknowledgements, all clients on the first node. Each load runs at full speed, and again at half of RabbitMQ's rate for its
- * latency. The figures are those that PerfTest prints for its last interval; the ones before it warm up.
+ * latency. The figures are medians of those that PerfTest prints for its last intervals; the ones before them warm up.
  */
 import { once } from 'node:events';
 import { join } from 'node:path';
@@ -10,17 +10,20 @@ import { connect } from 'amqplib';
 import { Option } from 'commander';
 import type { Cleanup } from '../../harness/cleanup.js';
 import { existingFolder } from '../../harness/data-folder.js';
+import { writeOutput } from '../../harness/output-paths.js';
 import { cpuMeter } from '../../harness/process-cost.js';
 import { whole } from '../../harness/report/format.js';
 import { plainTable } from '../../harness/report/table.js';
 import { script } from '../../harness/script.js';
 import { untilReady } from '../../harness/server-process.js';
+import { median } from '../../harness/statistics.js';
 import { argument, integerArgument } from '../../src/input/argument.js';
-import { inWorkspace } from '../machine/workspace.js';
+import { inWorkspace, jsonText } from '../machine/workspace.js';
 import type { Deployment } from '../peers/broker.js';
 import { install, mavenPackage } from '../peers/install.js';
 import { rabbitmq } from '../peers/rabbitmq.js';
 import { varveAmqp } from '../peers/varve-brokers.js';
+import type { PerfTestResult, PerfTestSample as Sample } from './results/program-results.js';
 
 const PERF_TEST = mavenPackage('perf-test-2.22.1', ['com.rabbitmq:perf-test:2.22.1']);
 const CPU_SHARE_MAX = 1 / 3;
@@ -36,16 +39,6 @@ const LOADS = [
 
 type Load = (typeof LOADS)[number];
 
-interface Sample {
-  /** Messages consumed per second. */
-  readonly rate: number;
-  /** CPU time per message. */
-  readonly serverUs: number;
-  readonly clientUs: number;
-  /** The p99 latency from publish to delivery. */
-  readonly p99Ms: number;
-}
-
 interface Result {
   readonly system: keyof typeof SYSTEMS;
   readonly load: Load;
@@ -60,9 +53,11 @@ const flags = script('measure amqp-perftest', "RabbitMQ's PerfTest on RabbitMQ a
   .addOption(new Option('--only <system>', 'measure one system, without targets').choices(Object.keys(SYSTEMS)))
   .addOption(new Option('--queues <n>', 'run one load').choices(LOADS.map(({ queues }) => `${queues}`)))
   .option('--seconds <n>', 'length of an interval; two warm up, or one at a fixed rate', integerArgument(1, 3600), 10)
+  .option('--rounds <n>', 'measured intervals', integerArgument(1, 100), 3)
+  .option('--json <file>', 'where the result goes as JSON')
   .option('--dir <folder>', 'data folder (default: the temporary folder)', argument(existingFolder))
   .parse()
-  .opts<{ only?: string; queues?: string; seconds: number; dir?: string }>();
+  .opts<{ only?: string; queues?: string; seconds: number; rounds: number; json?: string; dir?: string }>();
 const classPath = join(install(PERF_TEST, console.log), 'libs', '*');
 
 /** Deletes the queues, since a backlog left by one run would slow the next. */
@@ -96,16 +91,20 @@ async function perfTest(
   let running = meters();
   let warmUps = rate === undefined ? 2 : 1;
   let last = '';
+  const samples: Sample[] = [];
   for await (last of createInterface({ input: client.stdout! })) {
     const [, received, latencies] = INTERVAL.exec(last) ?? [];
     if (latencies === undefined) continue;
     const [serverUs, clientUs] = running.map((cores) => (1e6 * cores()!) / Number(received)) as [number, number];
     running = meters();
     if (warmUps-- > 0) continue;
+    const p99Ms = Number(latencies.split('/')[P99_AT]) / 1000;
+    if (samples.push({ rate: Number(received), serverUs, clientUs, p99Ms }) < flags.rounds) continue;
     client.kill('SIGKILL');
     await exited;
     await deleteQueues(address, queues);
-    return { rate: Number(received), serverUs, clientUs, p99Ms: Number(latencies.split('/')[P99_AT]) / 1000 };
+    const of = (field: keyof Sample): number => median(samples.map((sample) => sample[field]));
+    return { rate: of('rate'), serverUs: of('serverUs'), clientUs: of('clientUs'), p99Ms: of('p99Ms') };
   }
   throw new Error(`PerfTest ended early: ${last}`);
 }
@@ -162,3 +161,5 @@ for (const load of LOADS) {
     if (!isMet) process.exitCode = 1;
   }
 }
+const result: PerfTestResult = { rounds: flags.rounds, seconds: flags.seconds, results };
+if (flags.json !== undefined) writeOutput(flags.json, jsonText(result));

@@ -3,19 +3,23 @@
  * It exits with 1 if the target is missed.
  */
 import { Cleanup } from '../../harness/cleanup.js';
+import { writeOutput } from '../../harness/output-paths.js';
 import { script } from '../../harness/script.js';
 import { median, quantile, spread } from '../../harness/statistics.js';
 import { integerArgument } from '../../src/input/argument.js';
-import { type JobSystem, startBullMq, startVarve } from './jobs/systems.js';
+import { jsonText } from '../machine/workspace.js';
+import { BULLMQ_VERSION, type JobSystem, startBullMq, startVarve } from './jobs/systems.js';
+import type { JobsLoad, JobsResult } from './results/program-results.js';
 
 const CONCURRENCIES = [1, 50];
 const TARGET = { concurrency: 50, ratio: 2 };
 
-const { rounds, roundMs } = script('measure jobs', 'jobs a second and their p99, on Varve and on BullMQ')
+const { rounds, roundMs, json } = script('measure jobs', 'jobs a second and their p99, on Varve and on BullMQ')
   .option('--rounds <n>', 'measured rounds of each system, after one to warm up', integerArgument(1, 100), 5)
   .option('--round-ms <n>', 'length of each of the two loads in a round', integerArgument(100, 60_000), 1000)
+  .option('--json <file>', 'where the result goes as JSON')
   .parse()
-  .opts<Record<'rounds' | 'roundMs', number>>();
+  .opts<{ rounds: number; roundMs: number; json?: string }>();
 
 let lastId = 0;
 
@@ -72,7 +76,7 @@ function shown(values: readonly number[], digits: number): string {
 }
 
 /** Measures the systems in turns. BullMQ is the first, and one node of Varve the second. */
-async function compare(systems: readonly JobSystem[], concurrency: number): Promise<void> {
+async function compare(systems: readonly JobSystem[], concurrency: number): Promise<JobsLoad> {
   const runs = systems.map((system) => ({ system, count: 100, rates: [] as number[], p99s: [] as number[] }));
   for (const run of runs) {
     // The warm-up also finds the backlog that lasts for about a round.
@@ -99,10 +103,14 @@ async function compare(systems: readonly JobSystem[], concurrency: number): Prom
     console.log(`  target ${TARGET.ratio}: ${ratio >= TARGET.ratio ? 'met' : 'MISSED'}`);
     if (ratio < TARGET.ratio) process.exitCode = 1;
   }
+  return { concurrency, systems: runs.map(({ system, rates, p99s }) => ({ name: system.name, rates, p99s })) };
 }
 
 const cleanup = new Cleanup();
 const systems = [await startBullMq(cleanup), await startVarve(1, cleanup), await startVarve(3, cleanup)];
-for (const concurrency of CONCURRENCIES) await compare(systems, concurrency);
+const loads: JobsLoad[] = [];
+for (const concurrency of CONCURRENCIES) loads.push(await compare(systems, concurrency));
+const result: JobsResult = { peer: `BullMQ ${BULLMQ_VERSION}`, roundMs, loads };
+if (json !== undefined) writeOutput(json, jsonText(result));
 // The workers' nodes run in this process, and end with it. So do the servers.
 process.exit();

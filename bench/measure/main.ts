@@ -3,6 +3,7 @@ import { Argument } from 'commander';
 import { script } from '../../harness/script.js';
 
 const PROGRAMS = {
+  results: 'the tables of the results page, from saved results or measured again',
   advice: "the benchmark's advice, followed with Kafka's Java producer and librdkafka on Varve and on Kafka",
   survey: 'time, memory and accuracy of the survey of 400 topics on three Kafka brokers',
   migrate: 'rate and memory of varve migrate against MirrorMaker 2, also with 1,000 partitions',
@@ -12,8 +13,7 @@ const PROGRAMS = {
   cores: 'a node for each core: idle cost, CPU under the same load, and throughput on one core and on two',
   calm: 'false alarms and elections of three healthy nodes at full load',
   emulation: 'the emulated disk and link against arithmetic',
-  hardware: 'a limiting volume or link, one slow disk, and CPU at a light load',
-  'lone-record': 'CPU, promises, allocations, addon calls, system calls and messages for one small batch',
+  volume: "the records' share of a slow volume, against Kafka's",
   size: 'CPU, memory, checkpoints, restarts and copies of a node that stores a terabyte',
   'queue-size': 'memory and disk of a backlog, of delayed messages, of many queues and of one old message',
   'mqtt-sessions': 'memory of 10,000 idle MQTT sessions',

@@ -8,13 +8,16 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { connect, createSecureContext, type TLSSocket } from 'node:tls';
 import { Cleanup } from '../../harness/cleanup.js';
 import { freePorts } from '../../harness/free-ports.js';
+import { writeOutput } from '../../harness/output-paths.js';
 import { compiled } from '../../harness/package-root.js';
 import { cpuMeter } from '../../harness/process-cost.js';
 import { script } from '../../harness/script.js';
 import { encode } from '../../src/brokers/mqtt/packets.js';
 import { issue, issueAuthority, newKey } from '../../src/cli/setup/certificates.js';
 import { integerArgument } from '../../src/input/argument.js';
+import { jsonText } from '../machine/workspace.js';
 import { startServer } from '../peers/server.js';
+import type { ReconnectOutcome as Outcome, ReconnectResult } from './results/program-results.js';
 
 const RETRY_MS = 1000;
 const GIVE_UP_MS = 300_000;
@@ -26,26 +29,24 @@ const BARE_SERVER = `
   const admit = (socket) => socket.on('error', () => {}).once('data', () => socket.write(Buffer.of(32, 2, 0, 0)));
   tls.createServer({ key, cert }, admit).listen(process.argv[1], '127.0.0.1', 65535, () => console.error('"ready"'));`;
 
-const { count, userEach, timeoutMs, bare, checkout } = script('measure reconnect', 'devices that all log in at once')
+const { count, userEach, timeoutMs, bare, checkout, json } = script(
+  'measure reconnect',
+  'devices that all log in at once',
+)
   .option('--count <n>', 'devices', integerArgument(1, 25_000), 12_000)
   .option('--user-each', 'one user for each device, instead of one for all')
   .option('--timeout-ms <ms>', 'when a device gives up an attempt', integerArgument(100, GIVE_UP_MS), 30_000)
   .option('--no-bare', 'leave out the bare TLS server')
   .option('--checkout <dir>', 'run the nodes of another built checkout')
+  .option('--json <file>', 'where the result goes as JSON')
   .parse()
-  .opts<{ count: number; userEach?: true; timeoutMs: number; bare: boolean; checkout?: string }>();
+  .opts<{ count: number; userEach?: true; timeoutMs: number; bare: boolean; checkout?: string; json?: string }>();
 
 const [caKey, key] = [newKey(), newKey()];
 const ca = { key: caKey, certificate: await issueAuthority('measure', caKey) };
 const cert = await issue(ca, { commonName: 'broker', hosts: ['127.0.0.1'] }, key, 1);
 const secureContext = createSecureContext({ ca: ca.certificate });
 const users = Array.from({ length: userEach ? count : 1 }, (_, i) => `user-${i}`);
-
-interface Outcome {
-  readonly connected: number;
-  readonly attempts: number;
-  readonly perSecond: number;
-}
 
 /** @returns the device's socket, or why the attempt failed */
 function attempt(port: number, device: number): Promise<TLSSocket | string> {
@@ -89,10 +90,11 @@ async function connectAll(name: string, port: number, pids: readonly number[]): 
   const connected = (await Promise.all(devices)).filter((socket) => socket?.destroyed === false).length;
   const seconds = (performance.now() - began) / 1000;
   console.log(`${name}: ${connected} of ${count} devices in ${seconds.toFixed(1)} s and ${attempts} attempts`);
-  const [own, ...servers] = meters.map((cores) => (((cores() ?? Number.NaN) * seconds * 1000) / count).toFixed(1));
+  const cpuMs = meters.map((cores) => ((cores() ?? Number.NaN) * seconds * 1000) / count);
+  const [own, ...servers] = cpuMs.map((ms) => ms.toFixed(1));
   console.log(`  CPU per device: ${own} ms in the client, ${servers.join(' + ')} ms in the servers`);
   for (const [failure, times] of failures) console.log(`  ${times} ${failure}`);
-  return { connected, attempts, perSecond: connected / seconds };
+  return { connected, attempts, seconds, perSecond: connected / seconds, cpuMsPerDevice: cpuMs[1]! };
 }
 
 /** Runs Node.js once for each list of arguments, while `measure` lasts. */
@@ -138,12 +140,18 @@ async function measureVarve(): Promise<Outcome> {
   });
 }
 
+async function measureBare(): Promise<Outcome> {
+  const [port] = await freePorts(1);
+  return withServers([['-e', BARE_SERVER, `${port}`]], (pids) => connectAll('bare', port!, pids));
+}
+
 const varve = await measureVarve();
 if (varve.connected < count || varve.attempts > TARGET.attemptsEach * count) process.exitCode = 1;
-if (bare) {
-  const [port] = await freePorts(1);
-  const { perSecond } = await withServers([['-e', BARE_SERVER, `${port}`]], (pids) => connectAll('bare', port!, pids));
-  console.log(`Varve has ${(varve.perSecond / perSecond).toFixed(2)} of the bare server's rate`);
+const baseline = bare ? await measureBare() : undefined;
+if (baseline !== undefined) {
+  console.log(`Varve has ${(varve.perSecond / baseline.perSecond).toFixed(2)} of the bare server's rate`);
   // The bare server hashes nothing, so its rate is no target for a hash per device.
-  if (!userEach && varve.perSecond < TARGET.ofBareRate * perSecond) process.exitCode = 1;
+  if (!userEach && varve.perSecond < TARGET.ofBareRate * baseline.perSecond) process.exitCode = 1;
 }
+const result: ReconnectResult = { devices: count, userEach: userEach === true, varve, bare: baseline };
+if (json !== undefined) writeOutput(json, jsonText(result));

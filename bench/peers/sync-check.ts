@@ -88,7 +88,7 @@ export function syncsOf(trace: string): Span[] {
 type Observer = ReturnType<Cleanup['spawn']>;
 
 /** Waits for strace's attach message for each process. False if it attached to none. */
-export function isAttached(observer: Observer, processes: number): Promise<boolean> {
+function isAttached(observer: Observer, processes: number): Promise<boolean> {
   return new Promise((resolve) => {
     let said = '';
     const timer = setTimeout(() => resolve(false), ATTACH_MS);
@@ -108,7 +108,7 @@ export function isAttached(observer: Observer, processes: number): Promise<boole
 }
 
 /** Stops strace with SIGINT, which makes it detach and leave the traced processes running. */
-export async function detach(observers: readonly Observer[]): Promise<void> {
+async function detach(observers: readonly Observer[]): Promise<void> {
   await Promise.all(
     observers.map(async (observer) => {
       if (observer.pid === undefined || observer.exitCode !== null || observer.signalCode !== null) return;

@@ -941,6 +941,13 @@ const REAL_PROCESSES = tier(
       inputs: null,
       needs: ['root'],
     },
+    {
+      name: 'results',
+      about: 'measures the tables of the results page for an hour, or the named ones, and rewrites the page',
+      run: 'npm run --silent measure -- results --measure',
+      needs: ['root', 'java', 'mvn', 'go', 'micromamba'],
+      isAlone: true,
+    },
   ],
 );
 

@@ -8,7 +8,8 @@ import { startServer } from '../../peers/server.js';
 import { installOnce, startRedis } from '../adapters/backends.js';
 import { startQueueNode } from './queue-node.js';
 
-const BULLMQ_PACKAGES = ['bullmq@6.9.0', 'ioredis@6.2.0'];
+export const BULLMQ_VERSION = '6.9.0';
+const BULLMQ_PACKAGES = [`bullmq@${BULLMQ_VERSION}`, 'ioredis@6.2.0'];
 const QUEUE = 'jobs';
 /** The most jobs that are added at once. */
 const BURST = 1000;

@@ -1,7 +1,7 @@
-/** The load of `npm run measure -- hardware`: records of 1 KiB with acks=all and flush=sync, on a warm cluster. */
+/** The load of `npm run measure -- volume`: records of 1 KiB with acks=all and flush=sync, on a warm cluster. */
 import { CellProducer } from '../../clients/cell-producer.js';
 import type { BenchCluster } from '../../cluster/cluster.js';
-import { drained, Load, type Measured } from '../../load/load.js';
+import { drained, Load } from '../../load/load.js';
 import type { TargetProducer } from '../../load/target.js';
 import { syncFileSystem } from '../../machine/yardstick.js';
 import { RecordSource, runIdentity } from '../../payload/record-source.js';
@@ -10,26 +10,13 @@ import { planFrom } from '../../plan/options.js';
 
 export const RECORD_BYTES = 1024;
 export const WINDOW = 8192;
-export const FIRST_LOAD_MS = 5000;
-const WARM_UP_MS = 700;
+const FIRST_LOAD_MS = 5000;
 const templates = await templatesOf(planFrom({ preset: 'headline', size: '1k' }), RECORD_BYTES);
 
-export const rateOf = ({ records, seconds }: Measured): number => records / seconds;
 export const recordSource = (): RecordSource => new RecordSource(templates, runIdentity(1, 1));
 
-interface Pace {
-  readonly perSecond?: number | undefined;
-  readonly window?: number;
-  readonly warmUpMs?: number;
-}
-
-export async function drive<T>(
-  producer: TargetProducer,
-  { perSecond, window = WINDOW, warmUpMs = WARM_UP_MS }: Pace,
-  during: (load: Load) => Promise<T>,
-): Promise<T> {
-  const load = new Load([producer], recordSource(), window, perSecond === undefined ? undefined : { perSecond });
-  if (warmUpMs > 0) await load.warmUp(warmUpMs);
+export async function drive<T>(producer: TargetProducer, during: (load: Load) => Promise<T>): Promise<T> {
+  const load = new Load([producer], recordSource(), WINDOW);
   const result = await during(load);
   await drained(load);
   await load.close();
@@ -46,7 +33,7 @@ export async function producerOf(cluster: BenchCluster, partitions: number): Pro
 export async function warmed(cluster: BenchCluster): Promise<BenchCluster> {
   const partitions = 12;
   await syncFileSystem(cluster.dataFolder(1));
-  await drive(await producerOf(cluster, partitions), {}, (load) => load.measure(FIRST_LOAD_MS));
+  await drive(await producerOf(cluster, partitions), (load) => load.measure(FIRST_LOAD_MS));
   const topic = await cluster.topicFor({ flush: 'sync', partitions });
   const clear = async (_: unknown, i: number) => cluster.deleteRecords(topic, await cluster.endOffset(topic, i), i);
   await Promise.all(Array.from({ length: partitions }, clear));

@@ -30,6 +30,13 @@ export interface BlockTraffic extends Traffic {
   readonly busyMs: number;
 }
 
+/** What node-probe.ts answers. */
+export interface NodeReading {
+  /** The changed logs of all completed checkpoints. */
+  readonly checkpointedLogs: number;
+  readonly emulated: (Traffic & { readonly dirtyBytes: number }) | undefined;
+}
+
 export interface Volumes<T extends Traffic = Traffic> {
   /** The options that put a cluster's nodes on the volumes. */
   readonly launch: Pick<LaunchOptions, 'disks' | 'machines'>;
@@ -37,18 +44,33 @@ export interface Volumes<T extends Traffic = Traffic> {
   traffic(): Promise<T>;
   /** Has a real volume write its dirty pages. An emulated one only counts them. @returns the bytes that are still dirty */
   settle(): Promise<number>;
+  /** @see NodeReading.checkpointedLogs */
+  checkpointedLogs(): Promise<number>;
+}
+
+/** The machine that preloads the probe into a node, and the way to read it. */
+function probeIn(folder: string, disk: 'emulated' | 'real'): { machine: Machine; read(): Promise<NodeReading> } {
+  const path = join(folder, 'probe');
+  const preload = `${pathToFileURL(compiled('bench/measure/volume/node-probe.js')).href}?${encodeURIComponent(path)}`;
+  return {
+    machine: { command: (program, args) => [program, ['--import', preload, ...args]] },
+    read() {
+      const socket = connect(path);
+      socket.write(disk);
+      return json(socket) as Promise<NodeReading>;
+    },
+  };
 }
 
 export function emulatedVolumes({ folder }: Workspace): Volumes {
   const emulated = emulatedMachine(LIMITS)!;
-  const socket = join(folder, 'traffic');
-  const preload = `${pathToFileURL(compiled('bench/measure/hardware/traffic-server.js')).href}?${encodeURIComponent(socket)}`;
-  const watched: Machine = { command: (program, args) => emulated.command(program, ['--import', preload, ...args]) };
-  const totals = () => json(connect(socket)) as Promise<Traffic & { readonly dirtyBytes: number }>;
+  const probe = probeIn(folder, 'emulated');
+  const watched: Machine = { command: (program, args) => emulated.command(...probe.machine.command(program, args)) };
   return {
     launch: { machines: [[watched], [emulated], [emulated]] },
-    traffic: totals,
-    settle: async () => (await totals()).dirtyBytes,
+    traffic: async () => (await probe.read()).emulated!,
+    settle: async () => (await probe.read()).emulated!.dirtyBytes,
+    checkpointedLogs: async () => (await probe.read()).checkpointedLogs,
   };
 }
 
@@ -58,7 +80,7 @@ export function realVolumes({ folder, cleanup }: Workspace): Volumes<BlockTraffi
   const build = 'cc -O2 "$0" -o "$1" -lm $(pkg-config --cflags --libs fuse3)';
   if (
     process.getuid?.() !== 0 ||
-    spawnSync('sh', ['-c', build, join(packageRoot(), 'bench/measure/hardware/slow-file.c'), program]).status !== 0
+    spawnSync('sh', ['-c', build, join(packageRoot(), 'bench/measure/volume/slow-file.c'), program]).status !== 0
   ) {
     throw new VarveError(
       'INVALID_CONFIG',
@@ -90,8 +112,13 @@ export function realVolumes({ folder, cleanup }: Workspace): Volumes<BlockTraffi
     }
     return { device, path };
   });
+  const probe = probeIn(folder, 'real');
   return {
-    launch: { disks: mounted.map(({ path }) => ({ path, command: (command, args) => [command, [...args]] })) },
+    launch: {
+      machines: [[probe.machine]],
+      disks: mounted.map(({ path }) => ({ path, command: (command, args) => [command, [...args]] })),
+    },
+    checkpointedLogs: async () => (await probe.read()).checkpointedLogs,
     traffic: async () => blockTraffic(mounted[0]!.device),
     settle: async () => {
       await Promise.all(mounted.map(({ path }) => syncFileSystem(path)));
