@@ -63,7 +63,9 @@ export class Store {
         if (messages.push(message) === limit || bytes >= PAGE.bytes) break;
       }
     } catch (error) {
-      if (error.code === 'STREAM_DELETED') return this.read(path, offset, limit);
+      // If the path still has the same stream, its records are gone for another reason, such as salvage.
+      if (error.code === 'STREAM_DELETED' && (await this.#live(path)).value.id !== stream.id)
+        return this.read(path, offset, limit);
       throw error;
     }
     return { ...stream, messages, next: from + messages.length };

@@ -141,4 +141,11 @@ export const tableMutants = [
     changes: [[' && this.#keepNewerStream(bytes, revision)', '']],
     killer: { files: ['test/table/transfer/salvage.test.ts'], test: 'do not mix' },
   },
+  {
+    name: 'table-salvage-keeps-stream-ids',
+    says: 'a salvaged stream gives lost numbers again under its old id, so a reader skips the new records',
+    file: 'src/table/transfer/salvage.ts',
+    changes: [['rest.hasLostKeys ? withShiftedId', 'rest.hasLostKeys && idShift === 0 ? withShiftedId']],
+    killer: { files: ['test/table/transfer/salvage.test.ts'], test: 'has another id' },
+  },
 ];

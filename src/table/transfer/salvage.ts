@@ -2,10 +2,14 @@
  * Copies what can be read of a damaged table into a new one, and reports the rest. The damaged one is only read.
  *
  * The promise: every value in the new table was once written to its key, and a key without a doubt has the value that the table had.
+ *
+ * A lost write may have appended to any stream, which will then give those numbers again. So all streams get new ids in that case, and a
+ * reader that knows the old id cannot take a new record for one that it has read.
  */
+import { randomInt } from 'node:crypto';
 import type { KeyView } from '../../table-state/key-index.js';
 import { bytesOf, keyOf } from '../../table-state/key-map.js';
-import { findStreamKey, MARK_VALUE, streamKeyOf, tailOf } from '../../table-state/stream-keys.js';
+import { findStreamKey, MARK_VALUE, MAX_STREAM_ID, streamKeyOf, tailOf } from '../../table-state/stream-keys.js';
 import type { LinkOptions } from '../table-link.js';
 import { ALL_KEYS, EntryWriter, type KeyEntry, withTable } from './entries.js';
 import { type Doubt, LossyReplay } from './lossy-replay.js';
@@ -36,12 +40,14 @@ export async function salvageTable(
   const { state, gap } = await replay(log);
   const rest = new LossyReplay(state, gap?.offset ?? Infinity);
   const damage = await readThrough(log, Math.min(log.start, gap?.offset ?? Infinity), rest);
+  const idShift = randomInt(1, MAX_STREAM_ID);
+  const newKeyOf = (key: Buffer): Buffer => (rest.hasLostKeys ? withShiftedId(key, idShift) : key);
   const keys = await withTable({ ...target, errorIfExists: true }, async (table) => {
     const writer = new EntryWriter(table);
     const unreported = new Map(rest.doubts);
     const report = (key: Buffer, doubt: Doubt | undefined): void => {
       unreported.delete(keyOf(key));
-      if (doubt !== undefined) onDoubt(key, doubt);
+      if (doubt !== undefined) onDoubt(newKeyOf(key), doubt);
     };
     const marks: KeyEntry[] = [];
     const onLost = (key: Buffer): void => {
@@ -50,13 +56,21 @@ export async function salvageTable(
     };
     for await (const { entries } of pagesOf(log, state, ALL_KEYS, onLost)) {
       for (const { key } of entries) report(key, rest.doubtOf(keyOf(key)));
-      await writer.add([...entries, ...marks.splice(0)]);
+      await writer.add([...entries, ...marks.splice(0)].map((entry) => ({ ...entry, key: newKeyOf(entry.key) })));
     }
     await writer.flush();
-    for (const [key, doubt] of unreported) onDoubt(bytesOf(key), doubt);
+    for (const [key, doubt] of unreported) onDoubt(newKeyOf(bytesOf(key)), doubt);
     return writer.written;
   });
   return { keys, damage, hasLostKeys: rest.hasLostKeys };
+}
+
+/** Gives a stream's key another id, and returns any other key as it is. Streams that had different ids still do. */
+function withShiftedId(key: Buffer, shift: number): Buffer {
+  const record = findStreamKey(key);
+  if (record === undefined) return key;
+  const streamId = 1 + ((record.streamId - 1 + shift) % MAX_STREAM_ID);
+  return bytesOf(streamKeyOf(record.base, { ...record, streamId }));
 }
 
 /** A stream whose last key is unreadable gets a mark, so that it does not give that number again. */

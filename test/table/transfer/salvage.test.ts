@@ -300,6 +300,24 @@ test('appends after a lost write get no number, even if they expect one, and the
   expect(doubts).toMatchObject({ '\0~events\0a\0': 'missing', total: 'uncertain' });
 });
 
+test('a stream that gives lost numbers again has another id, so its readers and writers notice', async () => {
+  let position: { after: number; streamId: number };
+  const folder = await folderWith(async (table) => {
+    await table.streams('events').append([to('a', 'first')]);
+    const [{ last, streamId }] = await table.streams('events').append([to('a', '<lost>')]);
+    position = { after: last, streamId };
+  }, ONE_SEGMENT);
+  flip(folder, '<lost>');
+  flipSnapshots(folder);
+  await salvageWith(async (table) => {
+    const streams = table.streams('events');
+    expect(await streams.append([{ ...to('a', 'stale'), expectedStreamId: position.streamId }])).toBe(false);
+    expect(await streams.append([to('a', 'second', 'third')])).toMatchObject([{ last: 3 }]);
+    await expect(streams.follow('a', position).next()).rejects.toMatchObject({ code: 'STREAM_DELETED' });
+    expect((await streams.read('a')).map(({ value }) => value)).toEqual(['first', 'second', 'third']);
+  }, folder);
+});
+
 test('the copies of a stream do not mix with its predecessor, whose deletion was lost', async () => {
   const directory = await folderWith(async (table) => {
     await table.streams('events').append([to('a', 'old 1', 'old 2')]);
@@ -342,15 +360,19 @@ test.each(SEEDS)('random streams %i: after each kind of damage, every record has
     if (random.chance(0.6)) flipSnapshots(folder);
     const path = random.pick(segmentsOf(folder));
     damage(path, random.below(statSync(path).size));
-    const { code, content } = await salvageWith(readAll, folder);
+    const { code, content, hasLostKeys } = await salvageWith(readAll, folder);
     if (code === 0) expect(content, kind).toEqual(truth);
     for (const [i, records] of content.entries()) {
-      const [, stream] =
-        program.everCreated.find(([name, { streamId }]) => name === names[i] && streamId === records[0]?.streamId) ??
-        [];
+      if (records.length === 0) continue;
+      const [first] = records;
+      const earlier = program.everCreated.filter(([name]) => name === names[i]).map(([, stream]) => stream);
+      // No two records of a program have the same value.
+      const stream = earlier.find(({ values }) => values.includes(first.value));
       const isWrong = ({ number, value, streamId }) =>
-        value !== stream.values[number - 1] || streamId !== stream.streamId;
+        value !== stream.values[number - 1] || streamId !== first.streamId;
       expect(numbersOf(records.filter(isWrong)), `${kind}: ${names[i]}`).toEqual([]);
+      const withThatId = earlier.find(({ streamId }) => streamId === first.streamId);
+      expect(withThatId, `${kind}: the id of ${names[i]}`).toBe(hasLostKeys ? undefined : stream);
       kept += records.length;
     }
     rmSync(folder, { recursive: true });
