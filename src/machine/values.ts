@@ -295,6 +295,10 @@ export class ItemReader {
 
   /** @returns the items that the chunk completes, which may be views of it */
   push(chunk: Buffer): Buffer[] {
+    // Only an item that began in an earlier chunk is copied.
+    const missing = this.#neededBytes - this.#bytes;
+    if (this.#bytes > 0 && chunk.length > missing)
+      return [...this.push(chunk.subarray(0, missing)), ...this.push(chunk.subarray(missing))];
     this.#chunks.push(chunk);
     this.#bytes += chunk.length;
     if (this.#bytes < this.#neededBytes) return [];

@@ -21,7 +21,8 @@ const EXPIRY_BYTES = 128;
 export const PIECE_BYTES = 128;
 /** The memory of a page's copy besides its buffer: its objects, and the nodes above it. */
 const COPY_BYTES = 2048;
-const PART_BYTES = 64 * 1024;
+/** A restore copies the parts that span two records of the log, so they are small compared with those. */
+const PART_BYTES = 32 * 1024;
 /** Stands in a page for a large value. No command is this long. */
 const LARGE: Place = [0, 0, 0xff_ffff];
 
@@ -246,7 +247,7 @@ export class KeyIndex extends KeyView {
     return cursor?.text();
   }
 
-  /** Takes the parts of a snapshot in order. */
+  /** Takes the parts of a snapshot in order. It keeps views of their bytes, and never writes to them. */
   restore(part: IndexPart): void {
     if (part[0] === 'large') this.#addLarge(keyOf(part[1]), part[2]);
     else if (part[0] === 'pages') for (const entries of part[1]) this.#restorePage(entries);
@@ -254,7 +255,7 @@ export class KeyIndex extends KeyView {
   }
 
   #restorePage(entries: Buffer): void {
-    const { page, keyBytes, hasExpiry } = KeyPage.restore(entries, this.#generation);
+    const { page, keyBytes, hasExpiry } = KeyPage.restore(entries);
     this.#addPage(page);
     this.memoryBytes += page.count * memoryOf(0, false) + keyBytes;
     if (!hasExpiry) return;
@@ -268,7 +269,7 @@ export class KeyIndex extends KeyView {
   }
 
   #addPage(page: KeyPage): void {
-    this.pages.set(page.cursor(1).text(), page);
+    this.pages.set(page.firstKey, page);
   }
 
   #writable(lowest: string, page: KeyPage): KeyPage {

@@ -30,6 +30,8 @@ export const PAGE_BYTES = 2048;
 const MIN_KEYS_TO_SPLIT = 8;
 /** The room for further entries in a new buffer. */
 const SPARE_BYTES = PAGE_BYTES / 6;
+/** No index has this generation, so it copies a restored page before it changes it. */
+const SNAPSHOT_GENERATION = -1;
 const NO_BYTES = Buffer.alloc(0);
 
 export class KeyPage {
@@ -44,13 +46,15 @@ export class KeyPage {
     this.generation = generation;
   }
 
-  /** Copies a page out of a snapshot. @returns the page, the sum of its keys' lengths, and whether any of them expires */
-  static restore(entries: Buffer, generation: number): { page: KeyPage; keyBytes: number; hasExpiry: boolean } {
-    const page = new KeyPage(generation);
+  /**
+   * Makes a page that stays a view of a snapshot's bytes until its first change, since a buffer for each page would slow a restart down.
+   * @returns the page, the sum of its keys' lengths, and whether any of them expires
+   */
+  static restore(entries: Buffer): { page: KeyPage; keyBytes: number; hasExpiry: boolean } {
+    const page = new KeyPage(SNAPSHOT_GENERATION);
     const { count, keyBytes, hasExpiry } = summaryOf(entries);
     page.count = count;
-    page.#bytes = Buffer.allocUnsafeSlow(entries.length);
-    page.#bytes.set(entries);
+    page.#bytes = entries;
     page.size = entries.length;
     return { page, keyBytes, hasExpiry };
   }
@@ -66,6 +70,12 @@ export class KeyPage {
   /** A view of the page's bytes. */
   get entries(): Buffer {
     return this.#bytes.subarray(0, this.size);
+  }
+
+  /** The page must not be empty. Its first entry shares no bytes. */
+  get firstKey(): string {
+    const start = suffixAt(this.#bytes, 0);
+    return this.#bytes.toString('latin1', start, start + suffixBytesAt(this.#bytes, 0));
   }
 
   /** A cursor before the entry with this index. */
