@@ -9,9 +9,15 @@ import { integerArgument } from '../../src/input/argument.js';
 import { measure, RECORDS_PER_STREAM, type RoundOptions } from './streams-round.js';
 import { nats, redis, varve } from './streams-systems.js';
 
+/**
+ * A block of NATS holds about 28,000 of these records. If a stream has two in one block, a read scans all records between them, and takes
+ * milliseconds.
+ */
+const MIN_STREAMS = 50_000;
+
 const command = script('measure streams', 'CPU, memory and disk of many small streams, beside NATS and Redis')
   .addArgument(new Argument('[systems...]', 'what to measure (default: all)').choices(['varve', 'nats', 'redis']))
-  .option('--streams <n>', `streams of ${RECORDS_PER_STREAM} records`, integerArgument(25_000, 1_000_000), 100_000)
+  .option('--streams <n>', `streams of ${RECORDS_PER_STREAM} records`, integerArgument(MIN_STREAMS, 1_000_000), 100_000)
   .option('--idle-s <n>', 'pause between the load and the reading of memory and disk', integerArgument(0, 600), 15)
   .option('--package <folder>', 'an installed package whose node is measured, since a clone starts more slowly')
   .option('--delete', 'also delete nine tenths of the streams, and wait up to 140 s for their space')
