@@ -60,7 +60,6 @@ import { recordBytesFor, workloadOf } from './plan/workload-plan.js';
 import { ByteCapReached, type RemoteCluster } from './remote/remote-cluster.js';
 import { remoteTarget } from './remote/replay-target.js';
 import { adviceFor, OWN_WORKLOAD } from './report/advice.js';
-import type { Measurements } from './report/figures.js';
 import type { LatencyLogs } from './report/latency-logs.js';
 import { intentionOf, pointOutcome, stepName, strikeName, strikeOutcome } from './report/progress-text.js';
 import type { TablesToShow } from './report/table.js';
@@ -78,6 +77,7 @@ import {
   type RatePoint,
   RESULT_SCHEMA,
   RESULT_SCHEMA_VERSION,
+  type UnansweredResult,
 } from './result/result.js';
 import { marksOf, notesOnMarks, quotable } from './result/round-marks.js';
 import { summarizeCell, summarizeFloor } from './result/summary.js';
@@ -723,7 +723,7 @@ class Run {
     problems.push(...distortions, ...notes.problems, ...impossibleFigures({ plan, cells, lightLoads }));
     // These warn of single rounds' rates, which a short run does not show. Its tables state their own spread.
     if (showsCellRates(plan)) warnings.push(...notes.warnings);
-    const result: Measurements = {
+    const result: UnansweredResult = {
       schema: RESULT_SCHEMA,
       schemaVersion: RESULT_SCHEMA_VERSION,
       command: this.#options.command,

@@ -15,7 +15,8 @@
  * A measurement whose rounds are too few or too noisy is undecided, and a comparison with one does not pass.
  */
 import { type CellSettings, cellName } from '../plan/plan.js';
-import { type LoadName, type SettingMeasurement, speedsOf } from '../result/measurement-list.js';
+import type { LoadName, SettingMeasurement } from '../result/measurement.js';
+import { speedsOf } from '../result/measurement-list.js';
 import type { BenchResult } from '../result/result.js';
 import { quotable } from '../result/round-marks.js';
 import { compareSamples, type Estimate, median, pooledNoise } from '../../harness/statistics.js';

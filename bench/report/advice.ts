@@ -6,8 +6,8 @@ import { bytes, milliseconds } from '../../harness/report/format.js';
 import { CLIENT_DEFAULTS, type SettingsBlock } from '../clients/client-settings.js';
 import { environmentLabel } from '../plan/environments.js';
 import { type Change, type CellSettings, changesOf, referencesOf } from '../plan/plan.js';
-import type { Answer, BenchResult, Verdict } from '../result/result.js';
-import { type Figures, figuresOf, type Measurements } from './figures.js';
+import type { Answer, BenchResult, UnansweredResult, Verdict } from '../result/result.js';
+import { type Figures, figuresOf, type Report, reportOf } from './figures.js';
 import { costSentence, riskSentences, safetyCosts } from './safety-cost.js';
 import { kafkaSentence } from './steady-figures.js';
 import { batchingVerdict, codecVerdict, settingsOf } from './workload-advice.js';
@@ -29,7 +29,7 @@ export const CHANGES = ['flush', 'acks', 'batch', 'lingerMs', 'compression'] as 
 export type Candidates = { readonly reference: Figures } & Readonly<Record<Change, readonly Figures[]>>;
 type Choice = Omit<Verdict, 'environment'>;
 
-export function candidatesOf(result: Measurements): Candidates[] {
+export function candidatesOf(result: Report): Candidates[] {
   return referencesOf(result.plan).map((reference) => {
     const { acks, flush, batch, lingerMs, compression } = changesOf(result.plan, reference);
     const of = (all: CellSettings[]): Figures[] => all.map((settings) => figuresOf(result, settings));
@@ -45,8 +45,9 @@ export function candidatesOf(result: Measurements): Candidates[] {
 }
 
 export function adviceFor(
-  result: Measurements,
+  unanswered: UnansweredResult,
 ): Pick<BenchResult, 'answers' | 'advice' | 'recommendation' | 'clientSettings'> {
+  const result = reportOf(unanswered);
   if (result.failed || result.distortions) return { answers: [], advice: [] };
   const environments = candidatesOf(result);
   const answer = (question: string, choose: (candidates: Candidates) => Choice): Answer => ({
@@ -81,7 +82,7 @@ export interface ShownAnswer {
 }
 
 /** The answers as the reports show them. The linger is a second step, so it follows the codec; the JSON keeps its order. */
-export function shownAnswers(result: BenchResult): ShownAnswer[] {
+export function shownAnswers(result: Report<BenchResult>): ShownAnswer[] {
   const costs = safetyCosts(result);
   const hasNoOthers = result.workloadAdvice === undefined && (result.unfinished || result.plan.mainTableOnly);
   return result.answers
@@ -117,7 +118,7 @@ export function changeText(change: Change, settings: CellSettings): string {
   return `${change}=${settings[change]}`;
 }
 
-function durability(result: Measurements, { reference, acks, flush }: Candidates): Choice {
+function durability(result: Report, { reference, acks, flush }: Candidates): Choice {
   const isKafka = reference.settings.environment === 'kafka';
   const safe = { choice: isKafka ? 'acks=all' : 'acks=all, flush=sync', varve: "acks: 'all'", kafka: 'acks=all' };
   const isSafe = reference.settings.acks === 'all' && (isKafka || reference.settings.flush === 'sync');
@@ -126,15 +127,15 @@ function durability(result: Measurements, { reference, acks, flush }: Candidates
     return { ...safe, reason: `${costSentence(costs)} ${riskSentences(result, costs)}`.trim() };
   const others = (['flush', 'acks'] as const).flatMap((change) => {
     const [{ one, settings } = reference] = { acks, flush }[change];
-    return one && one !== reference.one ? `${milliseconds(one.p50Ms)} ms with ${changeText(change, settings)}` : [];
+    return one && one !== reference.one ? `${milliseconds(one.p50Ms!)} ms with ${changeText(change, settings)}` : [];
   });
   if (!isSafe || reference.one === undefined)
     return { ...safe, reason: 'Anything weaker can lose acknowledged records.' };
   const against = others.length === 0 ? '' : `, against ${others.join(' and ')}, which can lose records`;
-  return { ...safe, reason: `One write takes ${milliseconds(reference.one.p50Ms)} ms${against}.` };
+  return { ...safe, reason: `One write takes ${milliseconds(reference.one.p50Ms!)} ms${against}.` };
 }
 
-function batching({ workloadAdvice: advice }: Measurements, blocks: readonly SettingsBlock[]): Choice {
+function batching({ workloadAdvice: advice }: Report, blocks: readonly SettingsBlock[]): Choice {
   const { batchBytes, lingerMs } = advice?.clients.varve.settings ?? CLIENT_DEFAULTS.varve;
   const java = advice?.clients.java.settings ?? CLIENT_DEFAULTS.java;
   const block = blocks.find(({ name }) => name === 'java');
@@ -146,7 +147,7 @@ function batching({ workloadAdvice: advice }: Measurements, blocks: readonly Set
   };
 }
 
-function codec({ workloadAdvice: advice }: Measurements): Choice {
+function codec({ workloadAdvice: advice }: Report): Choice {
   const { compression } = advice?.clients[advice.client].settings ?? CLIENT_DEFAULTS.varve;
   return {
     ...(advice ? codecVerdict(advice) : NOT_COMPARED),

@@ -5,9 +5,9 @@ import { environmentLabel } from '../plan/environments.js';
 import { batchText, type CellSettings, showsCellRates } from '../plan/plan.js';
 import { CONFIDENCE } from '../result/comparisons.js';
 import { groupBy } from '../result/losses.js';
-import type { BenchResult, CellResult, FloorResult } from '../result/result.js';
+import { type Measurement, type SettingMeasurement, valuesOf } from '../result/measurement.js';
 import { CHANGES, candidatesOf, changeText } from './advice.js';
-import { figuresOf } from './figures.js';
+import { type Report, under } from './figures.js';
 import type { TextTable } from './loss-tables.js';
 
 const SETTING_HEAD = ['acks', 'flush', 'batch', 'codec'];
@@ -15,11 +15,11 @@ const SETTING_HEAD = ['acks', 'flush', 'batch', 'codec'];
 const QUANTITIES = { latency: "one writer's p50", bytes: 'bytes stored', throughput: 'records/s' };
 
 /** Builds one comparison table for each environment that has comparisons. */
-export function decisionTables(result: BenchResult): TextTable[] {
+export function decisionTables(result: Report): TextTable[] {
   return candidatesOf(result).flatMap((candidates) => {
     const rows = CHANGES.flatMap((change) =>
-      candidates[change].flatMap(({ settings, comparison }) => {
-        const one = comparison?.decision;
+      candidates[change].flatMap(({ settings, peak }) => {
+        const one = peak?.comparison?.decision;
         if (one === undefined || (one.pairs < PAIRS_MIN && !showsCellRates(result.plan))) return [];
         const figures = [ratio(one.ratio), shown(one.interval, intervalText), `${one.pairs}`];
         return [[changeText(change, settings), QUANTITIES[one.quantity], one.verdict, ...figures]];
@@ -42,31 +42,29 @@ function intervalText({ low, high }: Interval): string {
 }
 
 /** Builds two speed tables for each environment and record size. */
-export function speedTables(result: BenchResult): TextTable[] {
-  return groupBy(result.cells, ({ settings }) => `${settings.environment} ${settings.recordBytes}`).flatMap((cells) => {
-    const { environment, recordBytes } = cells[0]!.settings;
-    const where = `${environmentLabel(environment)}, records of ${bytes(recordBytes)}${result.plan.wholeEvents ? ' on average' : ''}`;
-    const rates = showsCellRates(result.plan) ? [throughputTable(result, cells, where)] : [];
-    return [...rates, costTable(cells, where)].map(withoutEmptyColumns);
-  });
+export function speedTables(result: Report): TextTable[] {
+  return groupBy(under(result, 'peak'), ({ settings }) => `${settings.environment} ${settings.recordBytes}`).flatMap(
+    (cells) => {
+      const { environment, recordBytes } = cells[0]!.settings;
+      const where = `${environmentLabel(environment)}, records of ${bytes(recordBytes)}${result.plan.wholeEvents ? ' on average' : ''}`;
+      const rates = showsCellRates(result.plan) ? [throughputTable(result, cells, where)] : [];
+      return [...rates, costTable(cells, where)].map(withoutEmptyColumns);
+    },
+  );
 }
 
-function throughputTable(result: BenchResult, cells: readonly CellResult[], where: string): TextTable {
+function throughputTable(result: Report, cells: readonly SettingMeasurement[], where: string): TextTable {
   const { environment, recordBytes } = cells[0]!.settings;
-  const rows = cells.map(({ settings, summary, rounds }) => {
-    const { comparison } = figuresOf(result, settings);
-    const recordsPerSecond = summary.recordsPerSecond.median;
-    return [
-      ...settingCells(settings),
-      ...[count(recordsPerSecond), count((recordsPerSecond * recordBytes) / 1e6), shown(comparison?.ratio, ratio)],
-      shown(comparison?.interval, intervalText),
-      ...[shown(comparison?.verdict, String), `${rounds.length}`],
-      ...[summary.p50Ms, summary.p99Ms, summary.p999Ms].map(({ median }) => milliseconds(median)),
-    ];
-  });
-  const baselines = result.floors
-    .filter((floor) => floor.recordBytes === recordBytes && environment === undefined)
-    .map((floor) => `${baselineName(floor)} ${count(floor.summary.recordsPerSecond.median)}`);
+  const rows = cells.map(({ settings, overall = {}, rounds, comparison }) => [
+    ...settingCells(settings),
+    ...[count(overall.recordsPerSecond!), count(overall.mbPerSecond!), shown(comparison?.ratio, ratio)],
+    ...[shown(comparison?.interval, intervalText), shown(comparison?.verdict, String), `${rounds.length}`],
+    ...[overall.p50Ms!, overall.p99Ms!, overall.p999Ms!].map(milliseconds),
+  ]);
+  const baselines = result.measurements
+    .filter(({ load }) => (load === 'baseline' || load === 'fsync-loop') && environment === undefined)
+    .filter(({ settings }) => settings.recordBytes === recordBytes)
+    .map((one) => `${baselineName(one)} ${count(one.overall!.recordsPerSecond!)}`);
   const { seconds, ratePerSecond } = result.plan;
   return {
     title: `Throughput: ${where}`,
@@ -87,20 +85,20 @@ function throughputTable(result: BenchResult, cells: readonly CellResult[], wher
     note:
       `Rounds of ${seconds} s ${ratePerSecond ? `at ${count(ratePerSecond)} records/s` : 'at the maximum rate, where latency is mostly queueing'}. ` +
       'Rates are medians. Ratios are to the reference in the same round, so they can differ from the ratio of medians; "same" is within 10 %.' +
-      (cells.filter(({ summary }) => summary.limitedBy === 'network').length > 1
+      (cells.filter(({ limitedBy }) => limitedBy === 'network').length > 1
         ? ' Rows that the network limited (see the next table) have the rate of the link, whatever their setting costs.'
         : '') +
       (baselines.length === 0 ? '' : ` Baselines in records/s: ${baselines.join(', ')}.`),
   };
 }
 
-function costTable(cells: readonly CellResult[], where: string): TextTable {
-  const rows = cells.map(({ settings, summary: { perRecord = {}, limitedBy, compressionRatio } }) => [
+function costTable(cells: readonly SettingMeasurement[], where: string): TextTable {
+  const rows = cells.map(({ settings, limitedBy, overall = {} }) => [
     ...settingCells(settings),
-    ...[shown(limitedBy, String), ratio(compressionRatio.median)],
-    ...[perRecord.clientCpuUs, perRecord.nodesCpuUs].map((us) => shown(us, (value) => value.toFixed(1))),
-    ...[perRecord.deviceBytes, perRecord.networkBytes].map((value) => shown(value, whole)),
-    shown(perRecord.fsyncs, (each) => count(1000 * each)),
+    ...[shown(limitedBy, String), ratio(overall.compressionRatio!)],
+    ...[overall.clientCpuUsPerRecord, overall.nodesCpuUsPerRecord].map((us) => shown(us, (value) => value.toFixed(1))),
+    ...[overall.deviceBytesPerRecord, overall.networkBytesPerRecord].map((value) => shown(value, whole)),
+    shown(overall.fsyncsPerRecord, (each) => count(1000 * each)),
   ]);
   return {
     title: `Cost per record: ${where}`,
@@ -138,7 +136,8 @@ function settingCells(settings: CellSettings): string[] {
   ];
 }
 
-function baselineName({ kind, storage, recordsPerSync = 1, recordBytes }: FloorResult): string {
-  if (kind === 'server') return `3 minimal servers ${storage === 'disk' ? 'on disk' : 'in memory'}`;
-  return `write + fsync per ${recordsPerSync === 1 ? 'record' : bytes(recordsPerSync * recordBytes)}`;
+function baselineName({ load, settings, rounds }: Measurement): string {
+  if (load === 'baseline') return `3 minimal servers ${settings.flush === 'sync' ? 'on disk' : 'in memory'}`;
+  const [recordsPerSync = 1] = valuesOf({ rounds }, 'recordsPerSync');
+  return `write + fsync per ${recordsPerSync === 1 ? 'record' : bytes(recordsPerSync * settings.recordBytes!)}`;
 }

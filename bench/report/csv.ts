@@ -1,7 +1,8 @@
 /** The list of measurements for spreadsheets and scripts (RFC 4180): a line for each round, and one for all rounds together. */
 import { environmentLabel } from '../plan/environments.js';
 import { batchName } from '../plan/plan.js';
-import { type Measurement, measurementsOf } from '../result/measurement-list.js';
+import type { Measurement } from '../result/measurement.js';
+import { measurementsOf } from '../result/measurement-list.js';
 import type { BenchResult } from '../result/result.js';
 
 type Line = Readonly<Record<string, string | number | undefined>>;

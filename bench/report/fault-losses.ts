@@ -2,9 +2,17 @@
 import { count, milliseconds, whole } from '../../harness/report/format.js';
 import type { Fault } from '../plan/fault.js';
 import type { CellSettings } from '../plan/plan.js';
-import { lostSpanMs, offeredIn, worstStrike } from '../result/losses.js';
-import { faultsOf, type Measurements } from './figures.js';
-import { atOtherRate, highRateOf, NOT_MEASURED, OFFLINE, OFFLINE_NOTE, shownResult, VIOLATED } from './loss-tables.js';
+import { faultsIn, faultsOf, type Report } from './figures.js';
+import {
+  atOtherRate,
+  highRateOf,
+  isViolated,
+  NOT_MEASURED,
+  OFFLINE,
+  OFFLINE_NOTE,
+  shownFault,
+  VIOLATED,
+} from './loss-tables.js';
 
 export const FAULT_TITLES: Readonly<Record<Fault, string>> = {
   'cut-off': 'leader isolated,\nthen killed',
@@ -34,19 +42,20 @@ export interface Loss {
 }
 
 /** The harshest injected fault of the leader, and that of all nodes. */
-export function shownFaults({ survival }: Measurements): Fault[] {
-  return FAULTS_BY_REACH.flatMap((faults) => faults.find((fault) => survival.some((one) => one.fault === fault)) ?? []);
+export function shownFaults(result: Report): Fault[] {
+  const injected = faultsIn(result, 'equal').map(({ load }) => load);
+  return FAULTS_BY_REACH.flatMap((faults) => faults.find((fault) => injected.includes(fault)) ?? []);
 }
 
 /** A plain 0 is only for a setting that guarantees it, and that kept its guarantee in every fault, at the stated rate. */
-export function lossOf(result: Measurements, settings: CellSettings, fault: Fault): Loss {
+export function lossOf(result: Report, settings: CellSettings, fault: Fault): Loss {
   const all = faultsOf(result, settings);
-  if (all.some(({ broken }) => broken !== undefined)) return { text: VIOLATED, bareText: VIOLATED };
-  const injected = all.filter((one) => one.fault === fault);
+  if (all.some(isViolated)) return { text: VIOLATED, bareText: VIOLATED };
+  const injected = all.filter(({ load }) => load === fault);
   if (injected.length === 0) return { text: NOT_MEASURED, bareText: NOT_MEASURED };
-  const shown = shownResult(injected);
-  const { verified, promise, windowMs = 0, offlineUntilOperator: wasOffline } = shown;
-  const records = verified!.lost;
+  const shown = shownFault(injected);
+  const { overall, mayLose, wasOffline } = shown;
+  const [records, spanMs] = [overall.lost!, overall.lostSpanMs!];
   const atRate = atOtherRate(shown, 'high');
   const loss = (rest: string): Loss => ({
     text: `${whole(records)}${atRate}${rest}${wasOffline ? OFFLINE : ''}`,
@@ -54,8 +63,7 @@ export function lossOf(result: Measurements, settings: CellSettings, fault: Faul
     atRate,
     wasOffline,
   });
-  if (records === 0) return loss(promise.mayLose === 'nothing' ? '' : ', but can lose');
-  const spanMs = lostSpanMs(records, windowMs, offeredIn(worstStrike(shown), shown.settings));
+  if (records === 0) return loss(mayLose === 'nothing' ? '' : ', but can lose');
   const span = ` (${milliseconds(spanMs)} ms${isBoundByTest(fault, settings) ? '*' : ''})`;
   return { ...loss(span), amount: { records, spanMs } };
 }
@@ -66,7 +74,7 @@ function isBoundByTest(fault: Fault, { flush }: CellSettings): boolean {
 }
 
 /** Explains the losses of these settings. */
-export function lossNote(result: Measurements, all: readonly CellSettings[]): string {
+export function lossNote(result: Report, all: readonly CellSettings[]): string {
   const faults = shownFaults(result);
   if (faults.length === 0) return '';
   const rate = count(highRateOf(result, all[0]!.recordBytes));

@@ -1,40 +1,53 @@
-/** Computes a setting's throughput, latency and loss, for the recommendations, the overview and the tables. */
+/** What the reports read of a result, and how they find a figure in its list of measurements. */
+import { FAULT_NAMES } from '../plan/fault.js';
 import type { CellSettings } from '../plan/plan.js';
-import { findSetting, type SettingComparison } from '../result/comparisons.js';
-import type { BenchResult, CellSummary, LightLoadResult, SurvivalResult } from '../result/result.js';
+import { findSetting } from '../result/comparisons.js';
+import type { FaultMeasurement, Measurement, Metrics, SettingLoad, SettingMeasurement } from '../result/measurement.js';
+import { measurementsOf } from '../result/measurement-list.js';
+import type { UnansweredResult } from '../result/result.js';
 
-export type Measurements = Omit<BenchResult, 'advice' | 'recommendation' | 'answers' | 'clientSettings'>;
+/** The released fields that the list is computed from. No report reads them, so no two outputs can disagree. */
+type ListedField =
+  | ('cells' | 'floors' | 'comparisons' | 'curves' | 'lightLoads' | 'slowFollower' | 'rankings')
+  | ('kills' | 'survival' | 'lossByBatching' | 'batchingRisks');
 
-/** One setting's throughput, latency and loss. Unmeasured values are undefined. */
+export type Report<Result = UnansweredResult> = Omit<Result, ListedField | 'measurements'> & {
+  readonly measurements: readonly Measurement[];
+};
+
+export function reportOf<Result extends UnansweredResult>(result: Result): Report<Result> {
+  return { ...result, measurements: measurementsOf(result) };
+}
+
+export function under({ measurements }: Report, load: SettingLoad): SettingMeasurement[] {
+  return measurements.filter((one): one is SettingMeasurement => one.load === load);
+}
+
+export function measured(report: Report, load: SettingLoad, settings: CellSettings): SettingMeasurement | undefined {
+  return findSetting(under(report, load), settings);
+}
+
+/** The faults of nodes. @param rate 'moderate' for those that compare batching, 'equal' for those that compare acks and flush */
+export function faultsIn({ measurements }: Report, rate?: 'moderate' | 'equal'): FaultMeasurement[] {
+  const faults = measurements.filter((one): one is FaultMeasurement => FAULT_NAMES.some((name) => name === one.load));
+  return faults.filter((one) => rate === undefined || (one.rate === 'moderate') === (rate === 'moderate'));
+}
+
+/** The faults with this acks and flush setting, at any rate, batch size and codec. */
+export function faultsOf(report: Report, { acks, flush }: CellSettings): FaultMeasurement[] {
+  return faultsIn(report).filter(({ settings }) => settings.acks === acks && settings.flush === flush);
+}
+
+/** One setting's throughput and latency. Unmeasured values are undefined. */
 export interface Figures {
   readonly settings: CellSettings;
-  readonly comparison: SettingComparison | undefined;
-  readonly summary: CellSummary | undefined;
-  readonly one: LightLoadResult | undefined;
-  readonly steady: Pick<LightLoadResult, 'p50Ms' | 'p99Ms' | 'consumer'> | undefined;
+  readonly peak: SettingMeasurement | undefined;
+  readonly one: Metrics | undefined;
+  readonly steady: Metrics | undefined;
 }
 
-export function figuresOf(
-  { plan, cells, comparisons, lightLoads = [] }: Measurements,
-  settings: CellSettings,
-): Figures {
-  const summary = findSetting(cells, settings)?.summary;
-  const under = (load: LightLoadResult['load']) =>
-    findSetting(
-      lightLoads.filter((one) => one.load === load),
-      settings,
-    );
-  const atRate = summary && { p50Ms: summary.p50Ms.median, p99Ms: summary.p99Ms.median };
-  return {
-    settings,
-    comparison: findSetting(comparisons, settings),
-    summary,
-    one: under('one'),
-    steady: plan.ratePerSecond === undefined ? under('steady') : atRate,
-  };
-}
-
-/** The results of all faults injected with this acks and flush setting, at any rate, batch size and codec. */
-export function faultsOf({ survival, lossByBatching }: Measurements, { acks, flush }: CellSettings): SurvivalResult[] {
-  return [...survival, ...lossByBatching].filter(({ settings }) => settings.acks === acks && settings.flush === flush);
+export function figuresOf(report: Report, settings: CellSettings): Figures {
+  const peak = measured(report, 'peak', settings);
+  const steady = report.plan.ratePerSecond === undefined ? measured(report, 'steady', settings) : peak;
+  return { settings, peak, one: measured(report, 'one-write', settings)?.overall, steady: steady?.overall };
 }

@@ -12,21 +12,23 @@ import type { BenchResult } from '../result/result.js';
 import { adviceChart } from './advice-chart.js';
 import { OWN_WORKLOAD, type ShownAnswer, shownAnswers } from './advice.js';
 import { decisionTables, speedTables } from './comparison-tables.js';
+import { type Report, reportOf } from './figures.js';
 import { lossTables, type TextTable, VIOLATED } from './loss-tables.js';
-import { overviewTables, trialTables } from './overview.js';
+import { overviewTables } from './overview.js';
 import { safetyChart } from './safety-chart.js';
 import { safetyCosts } from './safety-cost.js';
 import { curvesFigure, failoverSection, latencySection } from './speed-sections.js';
 import { steadyTables } from './steady-figures.js';
-import { gridTable, inSteps } from './workload-advice.js';
+import { gridTable, inSteps, trialTables } from './workload-advice.js';
 
-export function resultPage(result: BenchResult): string {
+export function resultPage(whole: BenchResult): string {
+  const result = reportOf(whole);
   const { workloadAdvice: advice, clientSettings = [], answers } = result;
   const [durability, ...batching] = overviewTables(result);
   const [durabilityAnswer = '', ...workloadAnswers] = shownAnswers(result).map(answerHtml);
   const costs = safetyCosts(result);
   // Only the table of throughput is narrow enough for half of the page.
-  const besideChart = batching.splice(0, result.rankings ? 1 : 0);
+  const besideChart = batching.splice(0, costs ? 1 : 0);
   const sections = [
     ...(costs ? [tableSection(durability)] : []),
     ...steadyTables(result).map(tableSection),
@@ -39,7 +41,7 @@ export function resultPage(result: BenchResult): string {
     latencySection(result),
     { title: 'Machine and load', note: RERUN_NOTE, body: environment(result) },
   ].filter(({ body }) => body !== '');
-  const json = JSON.stringify(result).replaceAll('<', '\\u003c');
+  const json = JSON.stringify(whole).replaceAll('<', '\\u003c');
   return `<!doctype html>
 <html lang="en">
 <head>
@@ -73,7 +75,7 @@ ${sections.map(sectionHtml).join('\n')}
 
 const RERUN_NOTE = 'This page contains the whole result: “varve bench --rerun report.html” repeats the run.';
 
-function header({ environment, startedAt, seconds, plan }: BenchResult): string {
+function header({ environment, startedAt, seconds, plan }: Report): string {
   const facts = [
     `varve ${environment.varve}`,
     `${remoteOf(plan) ? 'your cluster, from a client' : '3 nodes on one machine'} with ${environment.cores} cores`,
@@ -112,7 +114,7 @@ function tableSection({ title, head, rows, leftColumns, note }: TextTable): Sect
   return { title, note, body: table(title, head, marked, leftColumns) };
 }
 
-function environment(result: BenchResult): string {
+function environment(result: Report): string {
   const { environment: e } = result;
   const readings = result.yardstick.map((reading) => reading.medianMs.toFixed(3)).join(', ');
   const pairs: [string, string | undefined][] = [
@@ -141,7 +143,7 @@ function environment(result: BenchResult): string {
   return `<dl>${rows.join('')}</dl>`;
 }
 
-function payloadText({ plan: { payloadFile, compressible } }: BenchResult): string {
+function payloadText({ plan: { payloadFile, compressible } }: Report): string {
   if (compressible !== undefined) return `generated for a compression ratio of ${compressible}`;
   return payloadFile ?? 'the USGS earthquakes that ship with varve';
 }

@@ -1,14 +1,15 @@
 /** Tables and notes on data loss under faults, shared by the terminal, HTML and Markdown outputs. */
 import { bytes, count, whole } from '../../harness/report/format.js';
-import { type Advice, batchingText } from '../advice/advise.js';
 import { NODES } from '../cluster/cluster.js';
+import { isSustained } from '../load/arrivals.js';
 import { FAULT_NAMES, type Fault } from '../plan/fault.js';
 import { weakestPromise } from '../plan/guarantee.js';
 import { batchName, type CellSettings, sizeName } from '../plan/plan.js';
 import { offeredRate, type StrikeRate } from '../plan/strikes.js';
-import { groupBy, isShort, offeredIn, worstOf, worstStrike } from '../result/losses.js';
-import type { BenchResult, SurvivalResult } from '../result/result.js';
-import { faultsOf, type Measurements } from './figures.js';
+import { groupBy } from '../result/losses.js';
+import { type FaultMeasurement, type Measurement, valuesOf } from '../result/measurement.js';
+import { faultsIn, faultsOf, type Report } from './figures.js';
+import { spanText } from './ranges.js';
 
 /** A table of text cells. A line feed in a heading marks where the terminal wraps it. */
 export interface TextTable {
@@ -34,66 +35,68 @@ const FAULT_HEADS: Readonly<Record<Fault, string>> = {
   'cut-off': 'isolate\nleader',
 };
 
-export function lostText({ verified }: SurvivalResult): string {
-  return verified === undefined ? 'unreadable' : whole(verified.lost);
+function lostText({ overall: { lost } }: FaultMeasurement): string {
+  return lost === undefined ? 'unreadable' : whole(lost);
 }
 
 /** The rate that the run's faults offered to each setting. */
-export function highRateOf({ survival }: Pick<Measurements, 'survival'>, recordBytes: number): number {
-  const rates = survival
-    .filter(({ settings }) => settings.recordBytes === recordBytes)
-    .flatMap(({ strikes, settings }) =>
-      strikes.flatMap((one) => (one.rate === 'high' ? offeredIn(one, settings) : [])),
-    );
-  return rates[0] ?? offeredRate('high', recordBytes);
+export function highRateOf(result: Report, recordBytes: number): number {
+  const rounds = faultsIn(result).flatMap((one) => (one.settings.recordBytes === recordBytes ? one.rounds : []));
+  return rounds.find(({ rate }) => rate === 'high')?.metrics.offeredPerSecond ?? offeredRate('high', recordBytes);
 }
 
 /** Text such as " at 300/s" if a loss was not at the stated rate: the load fell short of it, or the fault was repeated at a lower one. */
-export function atOtherRate(result: SurvivalResult, stated: StrikeRate): string {
-  const strike = worstStrike(result);
-  if (isShort(strike, result.settings)) return ` at ${count(strike.recordsPerSecond)}/s`;
-  return strike.rate === stated ? '' : ` at ${count(offeredIn(strike, result.settings))}/s`;
+export function atOtherRate({ rate, overall }: FaultMeasurement, stated: StrikeRate): string {
+  const [reached, offered] = [overall.recordsPerSecond!, overall.offeredPerSecond!];
+  if (!isSustained(reached, offered)) return ` at ${count(reached)}/s`;
+  return rate === stated ? '' : ` at ${count(offered)}/s`;
 }
 
 /** The worst of one setting's results in one kind of fault. Those that compare batching have another load, and count only if no other lost. */
-export function shownResult(results: readonly SurvivalResult[]): SurvivalResult {
-  const worst = worstOf(results);
-  const equal = results.filter(({ strikes }) => strikes[0]?.rate !== 'moderate');
-  if (equal.length === 0 || worst.broken !== undefined) return worst;
-  const worstOfEqual = worstOf(equal);
-  return worstOfEqual.verified?.lost === 0 && worst.verified?.lost !== 0 ? worst : worstOfEqual;
+export function shownFault(faults: readonly FaultMeasurement[]): FaultMeasurement {
+  const equal = faults.filter(({ rate }) => rate !== 'moderate');
+  const isTelling =
+    equal.some(({ overall }) => overall.lost !== 0) || faults.every(({ overall }) => overall.lost === 0);
+  const candidates = isTelling && equal.length > 0 && !faults.some(isViolated) ? equal : faults;
+  const lost = ({ overall }: FaultMeasurement): number => overall.lost ?? Number.MAX_SAFE_INTEGER;
+  const [worst] = candidates.toSorted(
+    (a, b) =>
+      Number(isViolated(b)) - Number(isViolated(a)) ||
+      lost(b) - lost(a) ||
+      b.overall.recordsPerSecond! - a.overall.recordsPerSecond!,
+  );
+  return { ...worst!, wasOffline: candidates.some(({ wasOffline }) => wasOffline) };
 }
 
-/** How power was cut, as a sentence; empty when it was not. */
-function powerNote({ powerCut }: Pick<BenchResult, 'powerCut'>): string {
-  return powerCut === undefined ? '' : `Power cuts: ${powerCut}.`;
+export function isViolated({ violation }: FaultMeasurement): boolean {
+  return violation !== undefined;
 }
 
-export function lossTables(result: BenchResult): TextTable[] {
+export function lossTables(result: Report): TextTable[] {
   return [lossTable(result)].filter(({ rows }) => rows.length > 0);
 }
 
-function lossTable(result: BenchResult): TextTable {
-  const { survival } = result;
-  const faults = FAULT_NAMES.filter((fault) => survival.some((one) => one.fault === fault));
+function lossTable(result: Report): TextTable {
+  const survival = faultsIn(result, 'equal');
+  const faults = FAULT_NAMES.filter((fault) => survival.some(({ load }) => load === fault));
   const isVaried = new Set(survival.map(({ settings }) => shapeOf(settings))).size > 1;
-  const keyOf = ({ settings }: SurvivalResult): string => `${settings.acks} ${settings.flush} ${shapeOf(settings)}`;
+  const keyOf = ({ settings }: FaultMeasurement): string => `${settings.acks} ${settings.flush} ${shapeOf(settings)}`;
   const rows = groupBy(survival, keyOf).map(([first]) => {
     const { settings } = first!;
     const results = faultsOf(result, settings).filter((one) => !isVaried || keyOf(one) === keyOf(first!));
-    const worst = worstOf(results);
-    const byFault = faults.map((fault) => results.filter((one) => one.fault === fault));
+    const byFault = faults.map((fault) => results.filter(({ load }) => load === fault));
     return [
       ...[`${settings.acks}`, settings.flush, ...(isVaried ? [shapeOf(settings)] : [])],
-      worst.broken === undefined ? mayLose(settings) : VIOLATED,
-      ...byFault.map((some) => (some.length === 0 ? '–' : markedText(shownResult(some)))),
-      `${worst.strikes.length}`,
+      results.some(isViolated) ? VIOLATED : mayLose(settings),
+      ...byFault.map((some) => (some.length === 0 ? '–' : markedText(shownFault(some)))),
+      `${results.flatMap(({ rounds }) => rounds).length}`,
     ];
   });
   const rates = [...new Set(survival.map(({ settings }) => settings.recordBytes))].map(
     (size) => `${count(highRateOf(result, size))} records/s of ${bytes(size)}`,
   );
-  const offline = survival.some((one) => one.offlineUntilOperator) ? `${OFFLINE_NOTE} ` : '';
+  const offline = survival.some(({ wasOffline }) => wasOffline) ? `${OFFLINE_NOTE} ` : '';
+  const power = result.powerCut === undefined ? '' : `Power cuts: ${result.powerCut}.`;
   return {
     title: 'Acknowledged records lost, by fault',
     head: [
@@ -109,59 +112,54 @@ function lossTable(result: BenchResult): TextTable {
     note:
       `The worst of each kind; – was not measured. A fault comes after half a second in which each acks value got ${rates.join(', or ')}, on one partition with ` +
       `replication factor ${NODES} and no emulation. Longer or faster loads can lose more. With acks=0, records that were ` +
-      `sent count. ${offline}${powerNote(result)}`.trim(),
+      `sent count. ${offline}${power}`.trim(),
   };
 }
 
-function markedText(result: SurvivalResult): string {
-  return lostText(result) + atOtherRate(result, 'high') + (result.offlineUntilOperator ? OFFLINE : '');
+function markedText(fault: FaultMeasurement): string {
+  return lostText(fault) + atOtherRate(fault, 'high') + (fault.wasOffline ? OFFLINE : '');
 }
 
-export function riskTable(
-  { batchingRisks = [], lossByBatching }: Measurements,
-  { present, advised }: Advice,
-): TextTable {
-  const roles = new Map([[batchingText(present.settings), 'present']]);
-  if (advised) roles.set(batchingText(advised.settings), 'advised');
-  const all = batchingRisks.length > 0 ? batchingRisks : [present, ...(advised ? [advised] : [])];
-  const rows = all.map(({ settings }, i) => {
-    const { producerKills: kills = [], flips = [] } = batchingRisks[i] ?? {};
-    const { lingerMs, batchBytes, compression } = settings;
-    const range = (counts: readonly number[], isViolated = false): string =>
-      counts.length === 0
-        ? NOT_MEASURED
-        : [...new Set([Math.min(...counts), Math.max(...counts)])].map(whole).join('–') +
-          (isViolated ? ` ${VIOLATED}` : '');
+/** What each way of batching lost. Empty unless the run has advice for a workload. */
+export function riskTables(result: Report): TextTable[] {
+  const { measurements } = result;
+  const batching = ({ settings: { lingerMs, batch, compression } }: Measurement): string =>
+    `${lingerMs} ms, ${bytes(batch as number)}, ${compression}`;
+  const chosen = measurements.filter(
+    ({ load, role }) => load === 'workload' && (role === 'present' || role === 'advised'),
+  );
+  if (chosen.length === 0) return [];
+  const kills = measurements.filter(({ load }) => load === 'kill-producer');
+  const faults = faultsIn(result, 'moderate');
+  const range = (counts: readonly number[], isViolation: boolean): string =>
+    counts.length === 0 ? NOT_MEASURED : spanText(counts, whole) + (isViolation ? ` ${VIOLATED}` : '');
+  const rows = (kills.length > 0 ? kills : chosen).map((row) => {
+    const isOfRow = (one: Measurement): boolean => batching(one) === batching(row);
     const struck = (fault: Fault): string => {
-      const result = lossByBatching.find(
-        ({ settings: cell, ...one }) =>
-          one.fault === fault &&
-          cell.lingerMs === lingerMs &&
-          cell.batch === batchBytes &&
-          cell.compression === compression,
-      );
-      if (result?.broken !== undefined) return `${lostText(result)} ${VIOLATED}`;
+      const found = faults.find((one) => one.load === fault && isOfRow(one));
+      if (found && isViolated(found)) return `${lostText(found)} ${VIOLATED}`;
       // These faults lose records whenever they find any at risk.
-      return result === undefined || result.verified?.lost === 0
+      return found === undefined || found.overall.lost === 0
         ? NOT_MEASURED
-        : lostText(result) + atOtherRate(result, 'moderate');
+        : lostText(found) + atOtherRate(found, 'moderate');
     };
     const flipped = (replicas: number): string => {
-      const counts = flips.filter((one) => one.replicas === replicas).map((one) => one.unreadable);
+      const flips = measurements.filter(
+        (one) => one.load === 'bad-byte' && one.settings.replicas === replicas && isOfRow(one),
+      );
+      const counts = flips.flatMap((one) => valuesOf(one, 'lost'));
       return range(counts, replicas > 1 && counts.some(Boolean));
     };
+    const role = chosen.findLast(isOfRow)?.role;
     return [
-      `${lingerMs} ms, ${bytes(batchBytes)}, ${compression} ${roles.get(batchingText(settings))?.replace(/.+/, '($&)') ?? ''}`.trim(),
-      range(
-        kills.map((one) => one.neverArrived),
-        kills.some((one) => one.acknowledgedLost > 0),
-      ),
+      batching(row) + (role ? ` (${role})` : ''),
+      range(valuesOf(row, 'neverArrived'), valuesOf(row, 'lost').some(Boolean)),
       ...[struck('cut-off'), struck('power-all'), flipped(1), flipped(NODES)],
     ];
   });
-  const flush = lossByBatching.find(({ fault }) => fault === 'power-all')?.settings.flush ?? 'none';
-  const [first] = batchingRisks;
-  return {
+  const flush = faults.find(({ load }) => load === 'power-all')?.settings.flush ?? 'none';
+  const [first] = kills;
+  const table = {
     title: 'What batching and compression risk: records lost',
     head: [
       'linger, batch, codec',
@@ -174,10 +172,11 @@ export function riskTable(
     rows,
     leftColumns: 1,
     note: first
-      ? `One producer sends ${whole(first.ratePerSecond)} records/s to one partition, with acks=all and flush=sync unless a column says otherwise. ` +
-        `A killed producer loses records that were never acknowledged (the range of ${first.producerKills.length} kills). The other columns count acknowledged records.`
+      ? `One producer sends ${whole(first.overall!.offeredPerSecond!)} records/s to one partition, with acks=all and flush=sync unless a column says otherwise. ` +
+        `A killed producer loses records that were never acknowledged (the range of ${first.rounds.length} kills). The other columns count acknowledged records.`
       : 'This run injected no faults.',
   };
+  return [table];
 }
 
 function shapeOf({ batch, compression, recordBytes }: CellSettings): string {

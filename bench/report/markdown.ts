@@ -6,15 +6,17 @@ import type { BenchResult } from '../result/result.js';
 import { lossTables, type TextTable } from './loss-tables.js';
 import { shownAnswers } from './advice.js';
 import { speedTables } from './comparison-tables.js';
-import { overviewTables, trialTables } from './overview.js';
+import { reportOf } from './figures.js';
+import { overviewTables } from './overview.js';
 import { steadyTables } from './steady-figures.js';
-import { inSteps } from './workload-advice.js';
+import { inSteps, trialTables } from './workload-advice.js';
 
-export function resultMarkdown(result: BenchResult): string {
+export function resultMarkdown(whole: BenchResult): string {
+  const result = reportOf(whole);
   const { environment } = result;
   const list = (lines: readonly string[]): string => lines.map((line) => `- ${escaped(line)}`).join('\n');
   const parts = [
-    `## varve bench: ${verdictOf(result)}`,
+    `## varve bench: ${verdictOf(whole)}`,
     list([...result.failures, ...result.problems]),
     result.workloadAdvice ? `Workload: ${workloadText(result.workloadAdvice.workload)}` : '',
     ...shownAnswers(result).flatMap(({ question, choice, reasons }) => [

@@ -4,32 +4,28 @@ import { bytes, milliseconds, whole } from '../../harness/report/format.js';
 import { environmentLabel } from '../plan/environments.js';
 import { type CellSettings, durabilitiesOf, referencesOf, remoteOf } from '../plan/plan.js';
 import { variantText } from '../plan/variants.js';
+import { type Measurement, valuesOf } from '../result/measurement.js';
+import { quotable } from '../result/round-marks.js';
 import { changeText } from './advice.js';
 import { FAULT_TITLES, lossNote, lossOf, shownFaults } from './fault-losses.js';
-import { type Figures, figuresOf, type Measurements } from './figures.js';
-import { NOT_MEASURED, riskTable, type TextTable } from './loss-tables.js';
+import { type Figures, figuresOf, type Report, under } from './figures.js';
+import { NOT_MEASURED, riskTables, type TextTable } from './loss-tables.js';
 import { batchingTables, limitText } from './ranking-tables.js';
 import { CANNOT_WAIT, type SafetyCosts, safetyCosts, safetyNote } from './safety-cost.js';
 import { steadyRateOf } from './steady-figures.js';
 import { sustainedTable } from './sustained-table.js';
-import { rangeText, trialTable } from './workload-advice.js';
+import { rangeText } from './workload-advice.js';
 
 const TITLE = 'What acks and flush cost and lose';
 
 /** The table of acks and flush is the first. */
-export function overviewTables(result: Measurements): [TextTable, ...TextTable[]] {
-  const { workloadAdvice: advice, rankings = [] } = result;
+export function overviewTables(result: Report): [TextTable, ...TextTable[]] {
   const costs = safetyCosts(result);
   return [
     costs ? rankedTable(result, costs) : (sustainedTable(result) ?? durabilityTable(result)),
-    ...batchingTables(rankings),
-    ...(advice ? [riskTable(result, advice)] : []),
+    ...batchingTables(result),
+    ...riskTables(result),
   ];
-}
-
-/** The measurement behind the advice for the workload, if there is one. */
-export function trialTables({ workloadAdvice: advice }: Measurements): TextTable[] {
-  return advice ? [trialTable(advice, environmentLabel(advice.environment))] : [];
 }
 
 interface Column {
@@ -39,7 +35,7 @@ interface Column {
 
 /** A row for each setting: its acks and flush, those of `columns` that are not empty, and its losses. */
 function besideLosses(
-  result: Measurements,
+  result: Report,
   settings: readonly CellSettings[],
   columns: readonly Column[],
 ): Pick<TextTable, 'title' | 'head' | 'rows'> {
@@ -60,7 +56,7 @@ function besideLosses(
   };
 }
 
-function rankedTable(result: Measurements, costs: SafetyCosts): TextTable {
+function rankedTable(result: Report, costs: SafetyCosts): TextTable {
   const { rows } = costs;
   const settings = rows.map((row) => row.settings);
   const at = `at ${whole(steadyRateOf(result) ?? 0)}/s:`;
@@ -80,7 +76,7 @@ function rankedTable(result: Measurements, costs: SafetyCosts): TextTable {
   };
 }
 
-function durabilityTable(result: Measurements): TextTable {
+function durabilityTable(result: Report): TextTable {
   const environments = referencesOf(result.plan).map((reference) =>
     durabilitiesOf(result.plan, reference).map((settings) => figuresOf(result, settings)),
   );
@@ -90,13 +86,20 @@ function durabilityTable(result: Measurements): TextTable {
     const name = all[0]!.settings.environment ?? 'local';
     const where = environments.length > 1 ? `${name}:\n` : '';
     return [
-      { title: `${where}one write,\nms`, texts: all.map(({ one }) => latencyText(one)) },
+      { title: `${where}one write,\nms`, texts: all.map(({ one }) => latencyText(one?.p50Ms, one?.p99Ms)) },
       {
         title: `${where}at ${rate}/s,\nms`,
-        texts: all.map(({ steady }) => latencyText(steady)),
+        texts: all.map(({ steady }) => latencyText(steady?.p50Ms, steady?.p99Ms)),
       },
       // With several environments, only the page has room for this.
-      ...(where ? [] : [{ title: 'consumer,\nms', texts: all.map(({ steady }) => latencyText(steady?.consumer)) }]),
+      ...(where
+        ? []
+        : [
+            {
+              title: 'consumer,\nms',
+              texts: all.map(({ steady }) => latencyText(steady?.consumerP50Ms, steady?.consumerP99Ms)),
+            },
+          ]),
       { title: `${where}${ratePerSecond ? '' : 'peak\n'}records/s`, texts: all.map(throughputText) },
     ];
   });
@@ -104,21 +107,26 @@ function durabilityTable(result: Measurements): TextTable {
   return { ...besideLosses(result, settings, columns), leftColumns: 2, note: noteOf(result, settings) };
 }
 
-function throughputText({ summary, settings }: Figures): string | undefined {
-  if (summary === undefined || summary.recordsPerSecond.count < 2) return undefined;
-  const isRemote = settings.environment === 'kafka' || settings.environment === 'broker';
-  const limit = isRemote && summary.limitedBy === 'client' ? ' (client)' : '';
-  return rangeText([summary.recordsPerSecond.min, summary.recordsPerSecond.max]) + limit;
+/** The rates of the undisturbed rounds. */
+function ratesOf({ rounds }: Measurement): number[] {
+  return valuesOf({ rounds: quotable(rounds) }, 'recordsPerSecond');
 }
 
-function latencyText(latency: Figures['steady']): string | undefined {
-  return latency && `${milliseconds(latency.p50Ms)}/${milliseconds(latency.p99Ms)}`;
+function throughputText({ peak }: Figures): string | undefined {
+  if (peak === undefined || ratesOf(peak).length < 2) return undefined;
+  const isRemote = peak.environment === 'kafka' || peak.environment === 'broker';
+  return rangeText(ratesOf(peak)) + (isRemote && peak.limitedBy === 'client' ? ' (client)' : '');
 }
 
-function noteOf(result: Measurements, settings: readonly CellSettings[]): string {
+function latencyText(p50Ms: number | undefined, p99Ms: number | undefined): string | undefined {
+  return p50Ms === undefined ? undefined : `${milliseconds(p50Ms)}/${milliseconds(p99Ms!)}`;
+}
+
+function noteOf(result: Report, settings: readonly CellSettings[]): string {
   const reference = settings[0]!;
-  const { plan, cells } = result;
-  const hasRates = cells.some(({ summary }) => summary.recordsPerSecond.count > 1);
+  const { plan } = result;
+  const peaks = under(result, 'peak');
+  const hasRates = peaks.some((one) => ratesOf(one).length > 1);
   const batching = (['batch', 'compression'] as const).map((name) => changeText(name, reference));
   const sentences = [
     `Records of ${bytes(reference.recordBytes)}, ${batching.join(', ')}${variantText({ partitions: 1, ...reference })}.`,
@@ -126,7 +134,7 @@ function noteOf(result: Measurements, settings: readonly CellSettings[]): string
     hasRates && 'Rates are those of the slowest and the fastest round.',
     hasRates &&
       remoteOf(plan) &&
-      cells.some(({ summary }) => summary.limitedBy === 'client') &&
+      peaks.some(({ limitedBy }) => limitedBy === 'client') &&
       "(client): the benchmark's client was the limit, so the cluster may take more.",
     ...(plan.environments ?? []).map(
       ({ name, emulated }) => emulated && `${environmentLabel(name)}: ${limitsText(emulated)}.`,

@@ -15,6 +15,7 @@ import {
 import { isRanked } from '../plan/rankings.js';
 import { batchingStrikes, type PacedStrike, type Strike, strikesOf } from '../plan/strikes.js';
 import { groupBy, worstOf } from '../result/losses.js';
+import { faultMeasurement } from '../result/measurement-list.js';
 import type { RatePoint, SurvivalResult } from '../result/result.js';
 import { atOtherRate } from './loss-tables.js';
 
@@ -57,7 +58,9 @@ export function strikeOutcome({ rate }: Strike, results: readonly SurvivalResult
   const records = (lost: number): string => (lost === 0 ? 'nothing' : `${whole(lost)} record${lost === 1 ? '' : 's'}`);
   if (rate !== 'moderate')
     return worst
-      .map((one, i) => `acks=${one.settings.acks} lost ${records(counts[i]!)}${atOtherRate(one, rate)}`)
+      .map(
+        (one, i) => `acks=${one.settings.acks} lost ${records(counts[i]!)}${atOtherRate(faultMeasurement(one), rate)}`,
+      )
       .join(', ');
   const least = Math.min(...counts);
   const most = Math.max(...counts);

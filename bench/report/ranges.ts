@@ -22,8 +22,8 @@ export function rangedRate(rounds: readonly number[]): Ranged {
 }
 
 /** Undefined if the time was not measured. */
-export function rangedTime(roundsMs: readonly number[] | undefined): Ranged | undefined {
-  return roundsMs && ranged(roundsMs, `${spanText(roundsMs, milliseconds)}\u00a0ms`);
+export function rangedTime(roundsMs: readonly number[]): Ranged | undefined {
+  return roundsMs.length === 0 ? undefined : ranged(roundsMs, `${spanText(roundsMs, milliseconds)}\u00a0ms`);
 }
 
 function ranged(rounds: readonly number[], text: string): Ranged {

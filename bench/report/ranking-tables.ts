@@ -2,8 +2,10 @@
 import { limitsText } from '../../harness/emulation/limits.js';
 import { bytes, count } from '../../harness/report/format.js';
 import type { CellSettings } from '../plan/plan.js';
-import { RANKED_BEYOND, type Ranking } from '../result/rankings.js';
+import { type RankingPlan, rankingsOf } from '../plan/rankings.js';
+import { RANKED_BEYOND, type Ranking, rankMeasured } from '../result/rankings.js';
 import type { Limit } from '../result/result.js';
+import { measured, type Report } from './figures.js';
 import type { TextTable } from './loss-tables.js';
 import { spanText } from './ranges.js';
 
@@ -24,6 +26,18 @@ const LIMIT_NOTES: Readonly<Partial<Record<Limit, string>>> = {
   window: 'window: the records in flight (--window).',
   cluster: 'cluster: the cluster, or the way to it.',
 };
+
+/** Ranks the rates of a producer that does not wait, for those of these subjects that the run has measured. */
+export function rankingsIn(result: Report, ...subjects: RankingPlan['subject'][]): Ranking[] {
+  return rankMeasured(
+    rankingsOf(result.plan).filter(({ subject }) => subjects.includes(subject)),
+    (_, settings) =>
+      (measured(result, 'pipelined', settings)?.rounds ?? []).map(({ metrics, limitedBy }) => ({
+        recordsPerSecond: metrics.recordsPerSecond!,
+        ...(limitedBy && { limitedBy }),
+      })),
+  );
+}
 
 /** A row has no limit if its rounds disagree, or if nothing that the benchmark watches was saturated. */
 export function limitText(limit: Limit | undefined): string {
@@ -54,8 +68,8 @@ function rankingCells({ subject, rows }: Ranking): string[][] {
   });
 }
 
-export function batchingTables(rankings: readonly Ranking[]): TextTable[] {
-  const shown = rankings.filter(({ subject }) => subject === 'batch' || subject === 'compression');
+export function batchingTables(result: Report): TextTable[] {
+  const shown = rankingsIn(result, 'batch', 'compression');
   if (shown.length === 0) return [];
   const rows = shown.flatMap((ranking) =>
     rankingCells(ranking).map((cells, i) => {

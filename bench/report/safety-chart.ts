@@ -5,12 +5,12 @@ import { whole } from '../../harness/report/format.js';
 import type { CellSettings } from '../plan/plan.js';
 import { render, WIDTH } from './charts.js';
 import { FAULT_TITLES, lossOf, shownFaults } from './fault-losses.js';
-import type { Measurements } from './figures.js';
+import type { Report } from './figures.js';
 import { OFFLINE } from './loss-tables.js';
 import type { Ranged } from './ranges.js';
 import { limitText } from './ranking-tables.js';
 import { CANNOT_WAIT, type SafetyCosts, safetyNote } from './safety-cost.js';
-import { slowFollowerNote, slowFollowerRows, steadyRateOf } from './steady-figures.js';
+import { followerDelayMs, slowFollowerNote, slowFollowerRows, steadyRateOf } from './steady-figures.js';
 
 const LABEL_WIDTH = 116;
 const HEAD_HEIGHT = 34;
@@ -40,7 +40,7 @@ interface Row {
 }
 
 /** @returns an HTML figure, whose parts stand below each other on a phone */
-export function safetyChart(result: Measurements, costs: SafetyCosts): string {
+export function safetyChart(result: Report, costs: SafetyCosts): string {
   const rows = costs.rows.map(({ settings }): Row => {
     const { acks, flush, environment } = settings;
     return { settings, label: environment === 'kafka' ? `acks=${acks}` : `acks=${acks}, ${flush}` };
@@ -80,7 +80,7 @@ function narrowed(columns: readonly Column[]): Column[] {
   return columns.map((one) => ({ ...one, full: one.full / DETAILED_SHARE }));
 }
 
-function lossPart(result: Measurements, rows: readonly Row[]): string {
+function lossPart(result: Report, rows: readonly Row[]): string {
   const columns = shownFaults(result).map((fault): [string, Bar[]] => [
     FAULT_TITLES[fault],
     rows.map(({ settings }) => {
@@ -93,13 +93,13 @@ function lossPart(result: Measurements, rows: readonly Row[]): string {
   return part('What it loses after the ack', 'var(--bad)', rows, narrowed(scaled(Object.fromEntries(columns))));
 }
 
-function slowFollowerPart(result: Measurements): string {
+function slowFollowerPart(result: Report): string {
   const measured = slowFollowerRows(result);
   if (measured.length === 0) return '';
   const rows = measured.map(({ settings, waitsFor }) => ({ settings, label: `${waitsFor}, ${settings.flush}` }));
   const columns = scaled({
     'p99, all followers\nhealthy': measured.map(({ healthy }) => healthy.ackP99!),
-    [`p99, one follower\n${result.slowFollower!.delayMs} ms slower`]: measured.map(({ slow }) => slow.ackP99!),
+    [`p99, one follower\n${followerDelayMs(result)} ms slower`]: measured.map(({ slow }) => slow.ackP99!),
   });
   return part('What acks=all waits for', 'var(--sync)', rows, columns, slowFollowerNote(result));
 }

@@ -7,13 +7,13 @@ import { bytes, milliseconds, whole } from '../../harness/report/format.js';
 import { hardwareText } from '../plan/environments.js';
 import type { Fault } from '../plan/fault.js';
 import type { CellSettings } from '../plan/plan.js';
-import { findMeasurement, type SettingMeasurement, speedsOf, valuesOf } from '../result/measurement-list.js';
-import { compareRates, type Ranking } from '../result/rankings.js';
+import { valuesOf } from '../result/measurement.js';
+import { compareRates, type RankedSetting, type Ranking } from '../result/rankings.js';
 import type { Limit } from '../result/result.js';
 import { lossNote, lossOf, shownFaults } from './fault-losses.js';
-import { faultsOf, type Measurements } from './figures.js';
+import { faultsOf, measured, type Report, under } from './figures.js';
 import { extraTime, type Ranged, rangedRate, rangedTime, spanText } from './ranges.js';
-import { batchSizeText, limitNote, roundsText } from './ranking-tables.js';
+import { batchSizeText, limitNote, rankingsIn, roundsText } from './ranking-tables.js';
 import { type SteadyFigures, steadyFigures } from './steady-figures.js';
 
 export const CANNOT_WAIT = 'cannot wait';
@@ -47,33 +47,28 @@ export interface SafetyCosts extends Pick<Ranking, 'emulated'> {
 }
 
 /** Undefined if the run did not rank its settings. */
-export function safetyCosts(result: Measurements): SafetyCosts | undefined {
-  const rankings = (result.rankings ?? []).filter(
-    ({ subject }) => subject === 'pipelined' || subject === 'small-batches',
-  );
+export function safetyCosts(result: Report): SafetyCosts | undefined {
+  const rankings = rankingsIn(result, 'pipelined', 'small-batches');
   if (rankings[0] === undefined) return undefined;
-  const list = speedsOf(result);
-  const rows = rankings[0].rows.map(({ settings }, i): SettingCost => {
-    const writesMs = valuesOf(findMeasurement(list, 'one-write', settings)!, 'p50Ms');
-    return {
+  const rows = rankings[0].rows.map(
+    ({ settings }, i): SettingCost => ({
       settings,
-      ...steadyFigures(result.lightLoads, settings),
-      write: writesMs.length === 0 ? undefined : rangedTime(writesMs),
-      throughputs: rankings.map(({ rows }) => throughputOf(findMeasurement(list, 'pipelined', rows[i]!.settings)!)),
-    };
-  });
+      ...steadyFigures(measured(result, 'steady', settings)),
+      write: rangedTime(valuesOf(measured(result, 'one-write', settings), 'p50Ms')),
+      throughputs: rankings.map(({ rows }) => throughputOf(rows[i]!)),
+    }),
+  );
   return { ...rankings[0], rows };
 }
 
-function throughputOf(measurement: SettingMeasurement): Throughput {
-  const rates = valuesOf(measurement, 'recordsPerSecond');
-  return { ...rangedRate(rates), rates, batch: batchSizeText(measurement.settings), limitedBy: measurement.limitedBy };
+function throughputOf({ rates, settings, limitedBy }: RankedSetting): Throughput {
+  return { ...rangedRate(rates), rates, batch: batchSizeText(settings), limitedBy };
 }
 
-export function safetyNote(result: Measurements, { emulated, rows }: SafetyCosts): string {
+export function safetyNote(result: Report, { emulated, rows }: SafetyCosts): string {
   const settings = rows.map((row) => row.settings);
   const { recordBytes, environment } = settings[0]!;
-  const counts = (result.lightLoads ?? []).flatMap(({ rounds = [] }) => rounds.flatMap(({ records }) => records ?? []));
+  const counts = under(result, 'steady').flatMap((one) => valuesOf(one, 'records'));
   const method = [
     `${roundsText(rows[0]!.throughputs[0]!.rates.length)}. Rates count replicated records.`,
     limitNote(rows.flatMap((row) => row.throughputs)),
@@ -141,7 +136,7 @@ function shareLost(safe: readonly number[], weak: readonly number[]): string {
 }
 
 /** What the safest setting, acks=1 and a missing fsync lost, in a run that kept its guarantees. */
-export function riskSentences(result: Measurements, { rows }: SafetyCosts): string {
+export function riskSentences(result: Report, { rows }: SafetyCosts): string {
   const safe = rows[0]!.settings;
   const lossWith = (change: Partial<CellSettings>, fault: Fault) => lossOf(result, { ...safe, ...change }, fault);
   const leaderOnly = rows.findLast(({ settings }) => settings.acks === 1)?.settings;

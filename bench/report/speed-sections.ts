@@ -2,11 +2,12 @@
 import { escapeHtml, legend, type Section, type Tone, table } from '../../harness/report/elements.js';
 import { count, milliseconds, whole } from '../../harness/report/format.js';
 import type { FlushMode } from '../../src/disk/disk.js';
-import { type CellSettings, cellName } from '../plan/plan.js';
+import { type CellSettings, cellName, durabilityName } from '../plan/plan.js';
 import { groupBy } from '../result/losses.js';
-import type { BenchResult, CurveResult, RatePoint } from '../result/result.js';
+import type { MetricName, SettingMeasurement } from '../result/measurement.js';
 import { barChart, curveChart } from './charts.js';
-import { fellBehind, placeOf } from './sustained-table.js';
+import { type Report, under } from './figures.js';
+import { fellBehind, placeOf, someFellBehind } from './sustained-table.js';
 
 const ACKS_TONES: Readonly<Record<CellSettings['acks'], Tone>> = { all: 'sync', 1: 'one', 0: 'none' };
 const FLUSH_LINES: Readonly<Record<FlushMode, { readonly name: string; readonly dashes: string }>> = {
@@ -16,20 +17,19 @@ const FLUSH_LINES: Readonly<Record<FlushMode, { readonly name: string; readonly 
 };
 
 /** Draws p99 against the offered rate: until the acknowledgement, and until the consumer has a record. @returns an HTML figure */
-export function curvesFigure({ curves = [] }: BenchResult): string {
+export function curvesFigure(result: Report): string {
+  const curves = under(result, 'curve');
   if (curves.length === 0) return '';
   const hasFlush = curves[0]!.settings.environment !== 'kafka';
-  const chart = (
-    title: string,
-    some: readonly CurveResult[],
-    p99Of: (point: RatePoint) => number | undefined,
-  ): string => {
-    const lines = some.map(({ settings, points }) => ({
+  const chart = (title: string, some: readonly SettingMeasurement[], p99: MetricName): string => {
+    const lines = some.map(({ settings, rounds }) => ({
       tone: ACKS_TONES[settings.acks],
       dashes: hasFlush ? FLUSH_LINES[settings.flush].dashes : 'none',
-      points: points.flatMap((point) => {
-        const p99Ms = p99Of(point);
-        return p99Ms === undefined ? [] : { ratePerSecond: point.ratePerSecond, p99Ms, isBehind: fellBehind(point) };
+      points: rounds.flatMap(({ metrics }) => {
+        const p99Ms = metrics[p99];
+        return p99Ms === undefined
+          ? []
+          : { ratePerSecond: metrics.offeredPerSecond!, p99Ms, isBehind: fellBehind(metrics) };
       }),
     }));
     if (lines.every(({ points }) => points.length === 0)) return '';
@@ -39,32 +39,32 @@ export function curvesFigure({ curves = [] }: BenchResult): string {
     const place = placeOf(some[0]!.settings, curves).replace(/.+/, ': $&');
     const acknowledged = some.filter(({ settings }) => settings.acks !== 0);
     return [
-      chart(`Until the acknowledgement${place}`, acknowledged, ({ p99Ms }) => p99Ms),
-      chart(`Until a consumer has the record${place}`, some, ({ consumer }) => consumer?.p99Ms),
+      chart(`Until the acknowledgement${place}`, acknowledged, 'p99Ms'),
+      chart(`Until a consumer has the record${place}`, some, 'consumerP99Ms'),
     ];
   });
   const acks = [...new Set(curves.map(({ settings }) => settings.acks))];
   const flushes = hasFlush ? [...new Set(curves.map(({ settings }) => settings.flush))] : [];
   const notes = [
     ...flushes.map((flush) => `flush=${flush} is ${FLUSH_LINES[flush].name}.`),
-    ...(curves.some(({ points }) => points.some(fellBehind)) ? ['A cross is a rate that was not sustained.'] : []),
+    ...(someFellBehind(curves) ? ['A cross is a rate that was not sustained.'] : []),
   ];
   const key = legend(acks.map((one) => [ACKS_TONES[one], `acks=${one}`]));
   return `<figure class="curves"><div class="columns">${charts.join('')}</div><figcaption class="note">${key}${notes.join(' ')}</figcaption></figure>`;
 }
 
 /** A sustained run has the charts at the top of its page. */
-export function latencySection(result: BenchResult): Section {
-  const { curves = [], plan } = result;
+export function latencySection(result: Report): Section {
+  const curves = under(result, 'curve');
   const title = 'Latency by rate';
   if (curves.length === 0) return { title, body: '' };
-  const hasConsumer = plan.sustainedSeconds !== undefined;
-  const rows = curves.flatMap(({ settings, points }) =>
-    points.map(({ consumer, ...point }) => [
+  const hasConsumer = result.plan.sustainedSeconds !== undefined;
+  const rows = curves.flatMap(({ settings, rounds }) =>
+    rounds.map(({ metrics: point }) => [
       cellName(settings),
-      ...[point.ratePerSecond, point.recordsPerSecond].map(count),
-      ...[point.p50Ms, point.p99Ms, point.p999Ms].map((ms) => (settings.acks === 0 ? '–' : milliseconds(ms))),
-      ...(consumer ? [consumer.p50Ms, consumer.p99Ms].map(milliseconds) : []),
+      ...[point.offeredPerSecond!, point.recordsPerSecond!].map(count),
+      ...[point.p50Ms!, point.p99Ms!, point.p999Ms!].map((ms) => (settings.acks === 0 ? '–' : milliseconds(ms))),
+      ...(hasConsumer ? [point.consumerP50Ms!, point.consumerP99Ms!].map(milliseconds) : []),
     ]),
   );
   const ofConsumer = hasConsumer ? ['consumer p50 ms', 'consumer p99 ms'] : [];
@@ -76,14 +76,13 @@ export function latencySection(result: BenchResult): Section {
   };
 }
 
-export function failoverSection({ kills }: BenchResult): Section {
-  const label = ({ acks, flush }: Pick<CellSettings, 'acks' | 'flush'>): string => `acks=${acks}, flush=${flush}`;
-  const rows = groupBy(
-    kills.filter(({ acks }) => acks !== 0),
-    label,
-  ).map((same) => {
-    const value = Math.max(...same.map(({ unavailableMs }) => unavailableMs));
-    return { label: label(same[0]!), value, text: `${whole(value)} ms` };
+export function failoverSection(result: Report): Section {
+  const kills = under(result, 'kill-leader').filter(
+    ({ settings, overall }) => settings.acks !== 0 && overall?.unavailableMs !== undefined,
+  );
+  const rows = groupBy(kills, ({ settings }) => durabilityName(settings)).map((same) => {
+    const value = Math.max(...same.map(({ overall }) => overall!.unavailableMs!));
+    return { label: durabilityName(same[0]!.settings), value, text: `${whole(value)} ms` };
   });
   return {
     title: 'Failover',

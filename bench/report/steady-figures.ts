@@ -1,9 +1,8 @@
 /** The latencies at a fixed rate: until a record is acknowledged and until a consumer has it, also with one slow follower. */
 import { whole } from '../../harness/report/format.js';
 import { type CellSettings, cellName, durabilityName } from '../plan/plan.js';
-import { findSetting } from '../result/comparisons.js';
-import type { LightLoadResult } from '../result/result.js';
-import type { Measurements } from './figures.js';
+import { type SettingMeasurement, valuesOf } from '../result/measurement.js';
+import { measured, type Report, under } from './figures.js';
 import type { TextTable } from './loss-tables.js';
 import { extraTime, type Ranged, rangedTime } from './ranges.js';
 
@@ -17,21 +16,23 @@ export interface SteadyFigures {
   readonly consumerP99: Ranged | undefined;
 }
 
-export function steadyRateOf({ lightLoads }: Measurements): number | undefined {
-  return lightLoads?.find(({ load }) => load === 'steady')?.ratePerSecond;
+export function steadyRateOf(result: Report): number | undefined {
+  return under(result, 'steady')[0]?.overall?.offeredPerSecond;
 }
 
-export function steadyFigures(loads: readonly LightLoadResult[] = [], settings: CellSettings): SteadyFigures {
-  const steady = loads.filter(({ load }) => load === 'steady');
-  const rounds = findSetting(steady, settings)?.rounds;
+export function steadyFigures(load: SettingMeasurement | undefined): SteadyFigures {
   // With acks=0 there is no acknowledgement to time.
-  const acknowledged = settings.acks === 0 ? undefined : rounds;
+  const acknowledged = load?.settings.acks === 0 ? undefined : load;
   return {
-    ackP50: rangedTime(acknowledged?.map(({ p50Ms }) => p50Ms)),
-    ackP99: rangedTime(acknowledged?.map(({ p99Ms }) => p99Ms)),
-    consumerP50: rangedTime(rounds?.map(({ consumer }) => consumer.p50Ms)),
-    consumerP99: rangedTime(rounds?.map(({ consumer }) => consumer.p99Ms)),
+    ackP50: rangedTime(valuesOf(acknowledged, 'p50Ms')),
+    ackP99: rangedTime(valuesOf(acknowledged, 'p99Ms')),
+    consumerP50: rangedTime(valuesOf(load, 'consumerP50Ms')),
+    consumerP99: rangedTime(valuesOf(load, 'consumerP99Ms')),
   };
+}
+
+export function followerDelayMs(result: Report): number | undefined {
+  return under(result, 'slow-follower')[0]?.overall?.followerDelayMs;
 }
 
 export interface SlowFollowerRow {
@@ -41,17 +42,17 @@ export interface SlowFollowerRow {
   readonly slow: SteadyFigures;
 }
 
-export function slowFollowerRows({ slowFollower, lightLoads }: Measurements): SlowFollowerRow[] {
-  return (slowFollower?.loads ?? []).map(({ settings }) => ({
-    settings,
-    waitsFor: settings.minInSyncReplicas === undefined ? 'majority' : 'all three',
-    healthy: steadyFigures(lightLoads, settings),
-    slow: steadyFigures(slowFollower!.loads, settings),
+export function slowFollowerRows(result: Report): SlowFollowerRow[] {
+  return under(result, 'slow-follower').map((slow) => ({
+    settings: slow.settings,
+    waitsFor: slow.settings.minInSyncReplicas === undefined ? 'majority' : 'all three',
+    healthy: steadyFigures(measured(result, 'steady', slow.settings)),
+    slow: steadyFigures(slow),
   }));
 }
 
 /** How Kafka's acks=all differs from Varve's, and what that did here with a slow follower. */
-export function kafkaSentence(result: Measurements): string {
+export function kafkaSentence(result: Report): string {
   const [majority, all] = slowFollowerRows(result)
     .filter(({ settings }) => settings.flush === 'none')
     .map(({ slow }) => slow.ackP99!);
@@ -60,12 +61,12 @@ export function kafkaSentence(result: Measurements): string {
   const found = extraTime(all, majority)
     ? `that had a p99 of ${all.text}, and a majority ${majority.text}`
     : "this run cannot tell that p99 from a majority's";
-  return `${KAFKA_WAITS}, but for all in-sync replicas. With a follower ${result.slowFollower!.delayMs}\u00a0ms slower, ${found}.`;
+  return `${KAFKA_WAITS}, but for all in-sync replicas. With a follower ${followerDelayMs(result)}\u00a0ms slower, ${found}.`;
 }
 
-export function slowFollowerNote({ slowFollower }: Measurements): string {
+export function slowFollowerNote(result: Report): string {
   return (
-    `A follower ${slowFollower!.delayMs} ms slower stays in sync. "All three" is minInSyncReplicas=3. ` +
+    `A follower ${followerDelayMs(result)} ms slower stays in sync. "All three" is minInSyncReplicas=3. ` +
     "Varve's consumers wait for a majority, and Kafka's for all in-sync replicas, whatever the acks."
   );
 }
@@ -77,21 +78,22 @@ function figureCells({ ackP50, ackP99, consumerP50, consumerP99 }: SteadyFigures
 }
 
 /** The details of the steady loads. */
-export function steadyTables(result: Measurements): TextTable[] {
-  const { plan, lightLoads = [] } = result;
-  const loads = lightLoads.filter(({ rounds, settings }) => rounds && settings.minInSyncReplicas === undefined);
+export function steadyTables(result: Report): TextTable[] {
+  const loads = under(result, 'steady').filter(
+    ({ rounds, settings }) => rounds.length > 0 && settings.minInSyncReplicas === undefined,
+  );
   if (loads.length === 0) return [];
   const at = `at ${whole(steadyRateOf(result)!)} records/s`;
   const method = 'From when a record was due. A range spans all rounds.';
-  const nameOf = plan.oneChange ? durabilityName : cellName;
+  const nameOf = result.plan.oneChange ? durabilityName : cellName;
   const bySetting = {
     title: `Latency ${at}`,
     head: ['setting', ...FIGURES_HEAD],
-    rows: loads.map(({ settings }) => [nameOf(settings), ...figureCells(steadyFigures(loads, settings))]),
+    rows: loads.map((one) => [nameOf(one.settings), ...figureCells(steadyFigures(one))]),
     leftColumns: 1,
     note: `${method} A consumer gets only committed records, whatever the producer's acks.`,
   };
-  if (result.slowFollower === undefined) return [bySetting];
+  if (followerDelayMs(result) === undefined) return [bySetting];
   const rows = slowFollowerRows(result).flatMap(({ settings, waitsFor, healthy, slow }) => [
     [waitsFor, settings.flush, 'healthy', ...figureCells(healthy)],
     [waitsFor, settings.flush, 'slow', ...figureCells(slow)],

@@ -7,25 +7,31 @@ import { isSustained } from '../load/arrivals.js';
 import { environmentLabel } from '../plan/environments.js';
 import { type CellSettings, durabilityName } from '../plan/plan.js';
 import { variantText } from '../plan/variants.js';
-import type { CurveResult, RatePoint } from '../result/result.js';
-import type { Measurements } from './figures.js';
+import { type Metrics, type SettingMeasurement, valuesOf } from '../result/measurement.js';
+import { type Report, under } from './figures.js';
 import type { TextTable } from './loss-tables.js';
 
 /** Whether the cluster took less than was offered. The latency is then that of a growing queue, and says how long the point lasted. */
-export function fellBehind({ recordsPerSecond, ratePerSecond }: RatePoint): boolean {
-  return !isSustained(recordsPerSecond, ratePerSecond);
+export function fellBehind({ recordsPerSecond, offeredPerSecond }: Metrics): boolean {
+  return !isSustained(recordsPerSecond!, offeredPerSecond!);
+}
+
+export function someFellBehind(curves: readonly SettingMeasurement[]): boolean {
+  return curves.some(({ rounds }) => rounds.some(({ metrics }) => fellBehind(metrics)));
 }
 
 /** What sets a curve apart besides acks and flush; empty if nothing does. */
-export function placeOf(settings: CellSettings, curves: readonly CurveResult[]): string {
+export function placeOf(settings: CellSettings, curves: readonly SettingMeasurement[]): string {
   const text = (one: CellSettings): string => environmentLabel(one.environment) + variantText(one);
   return curves.every((curve) => text(curve.settings) === text(settings)) ? '' : text(settings);
 }
 
 /** Undefined unless the run was sustained. */
-export function sustainedTable({ plan, curves = [] }: Measurements): TextTable | undefined {
+export function sustainedTable(result: Report): TextTable | undefined {
+  const { plan } = result;
+  const curves = under(result, 'curve');
   if (plan.sustainedSeconds === undefined || curves.length === 0) return undefined;
-  const deleted = sum(curves.flatMap(({ points }) => points.map(({ deletedRecords = 0 }) => deletedRecords)));
+  const deleted = sum(curves.flatMap((curve) => valuesOf(curve, 'deletedRecords')));
   const retention = `Retention of ${SUSTAINED_RETENTION_MS / 1000} s`;
   const sentences = [
     'Each cell is the offered records/s: p99 until the ack / until a consumer has the record, in ms from when it was due.',
@@ -33,7 +39,7 @@ export function sustainedTable({ plan, curves = [] }: Measurements): TextTable |
     deleted > 0
       ? `${retention} deleted ${whole(deleted)} records meanwhile.`
       : `${retention} deleted nothing meanwhile: raise --seconds to include its cost.`,
-    curves.some(({ points }) => points.some(fellBehind)) && '"behind": the rate was not sustained.',
+    someFellBehind(curves) && '"behind": the rate was not sustained.',
     ...(plan.environments ?? []).map(
       ({ name, emulated }) => emulated && `${environmentLabel(name)}: ${limitsText(emulated)}.`,
     ),
@@ -41,16 +47,16 @@ export function sustainedTable({ plan, curves = [] }: Measurements): TextTable |
   return {
     title: 'p99 by offered rate, with a consumer and retention',
     head: ['setting', ...CURVE_LOADS.map((load) => `${Math.round(100 * load)} % of\nits peak`)],
-    rows: curves.map(({ settings, points }) => [
+    rows: curves.map(({ settings, rounds }) => [
       [durabilityName(settings).replace(', flush=', ' '), placeOf(settings, curves)].filter(Boolean).join(', '),
-      ...CURVE_LOADS.map((_, i) => (points[i] ? pointText(settings, points[i]) : '–')),
+      ...CURVE_LOADS.map((_, i) => (rounds[i] ? pointText(settings, rounds[i].metrics) : '–')),
     ]),
     leftColumns: 1,
     note: sentences.filter(Boolean).join(' '),
   };
 }
 
-function pointText({ acks }: CellSettings, point: RatePoint): string {
-  const tails = `${acks === 0 ? '–' : milliseconds(point.p99Ms)}/${milliseconds(point.consumer!.p99Ms)}`;
-  return `${count(point.ratePerSecond)}: ${fellBehind(point) ? 'behind' : tails}`;
+function pointText({ acks }: CellSettings, point: Metrics): string {
+  const tails = `${acks === 0 ? '–' : milliseconds(point.p99Ms!)}/${milliseconds(point.consumerP99Ms!)}`;
+  return `${count(point.offeredPerSecond!)}: ${fellBehind(point) ? 'behind' : tails}`;
 }

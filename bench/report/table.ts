@@ -6,10 +6,11 @@ import { workloadText } from '../load/workload.js';
 import type { BenchResult } from '../result/result.js';
 import { shownAnswers } from './advice.js';
 import { speedTables } from './comparison-tables.js';
+import { type Report, reportOf } from './figures.js';
 import { lossTables, type TextTable } from './loss-tables.js';
-import { overviewTables, trialTables } from './overview.js';
+import { overviewTables } from './overview.js';
 import { batchingTables } from './ranking-tables.js';
-import { inSteps } from './workload-advice.js';
+import { inSteps, trialTables } from './workload-advice.js';
 
 const COLUMNS = 100;
 const SCREEN_COLUMNS = 80;
@@ -21,16 +22,18 @@ export type TablesToShow = 'none' | 'main' | 'overview' | 'details';
 export class Screen {
   readonly #shown = new Set<string>();
 
-  tables(soFar: BenchResult, which: TablesToShow): string {
+  tables(result: BenchResult, which: TablesToShow): string {
     if (which === 'none') return '';
+    const soFar = reportOf(result);
     if (which === 'details') return paragraphs(this.#unseen(detailTables(soFar).map(tableText)));
     const [main] = overviewTables(soFar);
-    const tables = [main, ...(which === 'overview' ? batchingTables(soFar.rankings ?? []) : [])];
+    const tables = [main, ...(which === 'overview' ? batchingTables(soFar) : [])];
     return paragraphs(this.#unseen(tables.map(narrowText)));
   }
 
   /** The report ends with the main table and the recommendations. @param client the client whose settings to paste are printed */
-  report(result: BenchResult, client?: ClientName): string {
+  report(whole: BenchResult, client?: ClientName): string {
+    const result = reportOf(whole);
     const { workloadAdvice, clientSettings = [] } = result;
     const topic = client === 'varve' ? 'varve-topic' : 'kafka-topic';
     const blocks = client ? clientSettings.filter(({ name }) => name === client || name === topic) : [];
@@ -71,7 +74,7 @@ export function resultText(result: BenchResult, client?: ClientName): string {
 }
 
 /** Empty unless the run has more settings than the overview shows. */
-function detailTables(result: BenchResult): TextTable[] {
+function detailTables(result: Report): TextTable[] {
   const { oneChange, variants = [], recordBytes } = result.plan;
   const isBrief = oneChange && variants.length <= 1 && recordBytes.length === 1;
   return isBrief ? [] : [...lossTables(result), ...speedTables(result), ...trialTables(result)];

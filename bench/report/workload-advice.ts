@@ -1,9 +1,12 @@
 /** Puts the advice for a workload into words, a table, and settings to paste. */
 import { bytes, count, milliseconds, whole } from '../../harness/report/format.js';
-import { type Advice, batchingText, type MeasuredPoint } from '../advice/advise.js';
+import { type Advice, batchingText } from '../advice/advise.js';
 import { CODECS_BY_COST, type Objection } from '../advice/choice.js';
 import { CLIENT_DEFAULTS, clientSettings, type SettingsBlock, topicSettings } from '../clients/client-settings.js';
+import { environmentLabel } from '../plan/environments.js';
+import { valuesOf } from '../result/measurement.js';
 import type { Verdict } from '../result/result.js';
+import type { Report } from './figures.js';
 import { NOT_MEASURED, type TextTable } from './loss-tables.js';
 import { spanText } from './ranges.js';
 
@@ -91,17 +94,20 @@ export function rangeText(rates: readonly number[]): string {
   return spanText(rates, count);
 }
 
-/** @param where the environment of the measurement */
-export function trialTable({ present, advised, rejected, codecStep }: Advice, where = 'local'): TextTable {
-  const row = (name: string, { settings, measured }: MeasuredPoint): string[] => [
-    ...[name, `${settings.lingerMs} ms`, bytes(settings.batchBytes), settings.compression],
-    ...[measured.bytesPerRecord, measured.computedBytesPerRecord].map(whole),
-    ...[measured.p50Ms, measured.p99Ms].map(milliseconds),
-    measured.nodesCpuUs === undefined ? '–' : whole(measured.nodesCpuUs),
-    rangeText(measured.peakRates),
-  ];
-  return {
-    title: `The workload, measured: ${where}`,
+/** The measurements behind the advice for the workload, if there is one. */
+export function trialTables({ measurements }: Report): TextTable[] {
+  const trials = measurements.filter(({ load }) => load === 'workload');
+  const peaks = measurements.filter(({ load }) => load === 'workload-peak');
+  if (trials[0] === undefined) return [];
+  const rows = trials.map(({ role, settings, overall = {} }, i) => [
+    ...[role!, `${settings.lingerMs} ms`, bytes(settings.batch as number), settings.compression!],
+    ...[overall.bytesPerRecord!, overall.computedBytesPerRecord!].map(whole),
+    ...[overall.p50Ms!, overall.p99Ms!].map(milliseconds),
+    overall.nodesCpuUsPerRecord === undefined ? '–' : whole(overall.nodesCpuUsPerRecord),
+    rangeText(valuesOf(peaks[i], 'recordsPerSecond')),
+  ]);
+  const table = {
+    title: `The workload, measured: ${environmentLabel(trials[0].environment)}`,
     head: [
       'settings',
       'linger',
@@ -114,15 +120,11 @@ export function trialTable({ present, advised, rejected, codecStep }: Advice, wh
       'node CPU,\nµs/record',
       'peak\nrecords/s',
     ],
-    rows: [
-      row('present', present),
-      ...rejected.map((one) => row('rejected', one)),
-      ...(codecStep ? [row('codec', codecStep)] : []),
-      ...(advised ? [row('advised', advised)] : []),
-    ],
+    rows,
     leftColumns: 4,
     note: 'Three alternating rounds with acks=all. The peak is the headroom: the same records at full speed, in the slowest and the fastest round.',
   };
+  return [table];
 }
 
 export function gridTable({ grid, client }: Advice): TextTable {

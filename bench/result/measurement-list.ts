@@ -1,68 +1,38 @@
 /**
- * A result's figures as one list. An entry is one setting under one load in one environment, with the metrics of each round and what
- * limited it. The main table, the CSV, `compare` and the JSON's `measurements` read this list. It is computed from the released fields of
- * a result, so the results of earlier releases have it too.
+ * A result's figures as one list, which the screen, the page, the CSV, `compare` and the JSON's `measurements` read. It is computed from the
+ * released fields of a result, so the results of earlier releases have it too.
  */
-import type { MeasuredPoint } from '../advice/advise.js';
 import type { Batching } from '../clients/client-settings.js';
-import type { EnvironmentName } from '../plan/environments.js';
-import type { Fault } from '../plan/fault.js';
 import { type CellSettings, cellName } from '../plan/plan.js';
 import { findSetting } from './comparisons.js';
-import { groupBy, lostSpanMs, offeredIn } from './losses.js';
+import { groupBy, lostSpanMs, offeredIn, worstStrike } from './losses.js';
+import type {
+  FaultMeasurement,
+  LoadName,
+  MeasuredRound,
+  Measurement,
+  Metrics,
+  SettingMeasurement,
+} from './measurement.js';
 import type { Ranking } from './rankings.js';
 import type {
   BatchingRisk,
-  BenchResult,
   CellResult,
   CellRound,
   LatencyMs,
   LightLoadResult,
-  Limit,
+  RecordCosts,
+  StrikeFigures,
   SurvivalResult,
+  UnansweredResult as Result,
 } from './result.js';
-import type { RoundMark } from './round-marks.js';
-
-type Result = Omit<BenchResult, 'advice' | 'answers'>;
-
-/** docs/reference/benchmarks.md describes each load. */
-export type LoadName =
-  | ('peak' | 'one-write' | 'pipelined' | 'steady' | 'slow-follower' | 'curve' | 'baseline' | 'fsync-loop')
-  | ('workload' | 'workload-peak' | 'kill-producer' | 'bad-byte' | Fault);
-
-/** Values by the name of their metric. A metric that was not measured is absent or undefined. */
-export type Metrics = Readonly<Record<string, number | undefined>>;
-
-export interface MeasuredRound {
-  readonly round: number;
-  /** @see CellRound.extra */
-  readonly extra?: number | undefined;
-  readonly limitedBy?: Limit | undefined;
-  readonly marks?: readonly RoundMark[] | undefined;
-  readonly metrics: Metrics;
-}
-
-export interface Measurement {
-  /** A baseline and the advice have only some of the settings. */
-  readonly settings: Partial<CellSettings>;
-  readonly environment: EnvironmentName;
-  readonly load: LoadName;
-  /** The limit of most rounds. */
-  readonly limitedBy?: Limit | undefined;
-  readonly rounds: readonly MeasuredRound[];
-  /** The metrics of all rounds together, where a report shows such. */
-  readonly overall?: Metrics;
-}
-
-/** A measurement of Varve or of the user's cluster, under a load that sets everything. */
-export type SettingMeasurement = Measurement & { readonly settings: CellSettings };
 
 export function measurementsOf(result: Result): Measurement[] {
   const { lightLoads = [], slowFollower, curves = [], survival, lossByBatching = [], batchingRisks = [] } = result;
   return [
     ...speedsOf(result),
     ...lightLoads.filter(({ load }) => load === 'steady').map((one) => steady('steady', one)),
-    ...(slowFollower?.loads ?? []).map((one) => steady('slow-follower', one)),
+    ...(slowFollower?.loads ?? []).map((one) => steady('slow-follower', one, slowFollower!.delayMs)),
     ...curves.map(({ settings, points }) =>
       entry(
         'curve',
@@ -74,7 +44,7 @@ export function measurementsOf(result: Result): Measurement[] {
         })),
       ),
     ),
-    ...[...survival, ...lossByBatching].map(fault),
+    ...[...survival, ...lossByBatching].map(faultMeasurement),
     ...batchingRisks.flatMap(risks),
     ...workload(result),
     ...result.floors.map(({ kind, storage, recordBytes, recordsPerSync, rounds, summary }) => ({
@@ -93,23 +63,11 @@ export function speedsOf(result: Result): SettingMeasurement[] {
   return [...result.cells.map((cell) => peak(result, cell)), ...oneWrites(result), ...pipelined(result.rankings ?? [])];
 }
 
-export function findMeasurement(
-  list: readonly SettingMeasurement[],
-  load: LoadName,
-  settings: CellSettings,
-): SettingMeasurement | undefined {
-  return findSetting(
-    list.filter((one) => one.load === load),
-    settings,
-  );
-}
-
-/** A metric's value in each round that has it. */
-export function valuesOf({ rounds }: Pick<Measurement, 'rounds'>, metric: string): number[] {
-  return rounds.flatMap(({ metrics }) => metrics[metric] ?? []);
-}
-
-function entry<Settings extends Partial<CellSettings>>(load: LoadName, settings: Settings, rounds: readonly Metrics[]) {
+function entry<Load extends LoadName, Settings extends Partial<CellSettings>>(
+  load: Load,
+  settings: Settings,
+  rounds: readonly Metrics[],
+) {
   const environment = settings.environment ?? 'local';
   return { settings, environment, load, rounds: rounds.map((metrics, round): MeasuredRound => ({ round, metrics })) };
 }
@@ -122,7 +80,7 @@ function ofConsumer(consumer: LatencyMs | undefined): Metrics {
   return { consumerP50Ms: consumer?.p50Ms, consumerP99Ms: consumer?.p99Ms };
 }
 
-function perRecord(costs: Metrics = {}): Metrics {
+function perRecord(costs: Partial<RecordCosts> = {}): Metrics {
   return Object.fromEntries(Object.entries(costs).map(([name, cost]) => [`${name}PerRecord`, cost]));
 }
 
@@ -130,6 +88,7 @@ function peak({ comparisons = [] }: Result, { settings, rounds, summary }: CellR
   const comparison = findSetting(comparisons, settings);
   return {
     ...entry('peak', settings, []),
+    ...(comparison && { comparison }),
     limitedBy: summary.limitedBy,
     rounds: rounds.map((one) => ({
       round: one.round,
@@ -173,7 +132,7 @@ function peakMetrics(round: CellRound): Metrics {
     journalBytesPerByte: writtenPerByte?.journal,
     verified: verified.verified,
     lost: verified.lost,
-    ...perRecord({ ...round.perRecord }),
+    ...perRecord(round.perRecord),
   };
 }
 
@@ -215,25 +174,37 @@ function pipelined(rankings: readonly Ranking[]): SettingMeasurement[] {
   });
 }
 
-function steady(load: LoadName, one: LightLoadResult): SettingMeasurement {
+function steady(load: 'steady' | 'slow-follower', one: LightLoadResult, followerDelayMs?: number): SettingMeasurement {
   const metricsOf = (figures: LatencyMs & { readonly consumer?: LatencyMs; readonly records?: number }): Metrics => ({
     offeredPerSecond: one.ratePerSecond,
     records: figures.records,
     ...latency(figures),
     ...ofConsumer(figures.consumer),
   });
-  return { ...entry(load, one.settings, (one.rounds ?? []).map(metricsOf)), overall: metricsOf(one) };
+  return {
+    ...entry(load, one.settings, (one.rounds ?? []).map(metricsOf)),
+    overall: { ...metricsOf(one), followerDelayMs },
+  };
 }
 
-/** Each injection of a fault is a round. */
-function fault({ fault, settings, strikes, unavailableMs }: SurvivalResult): SettingMeasurement {
-  const rounds = strikes.map((strike) => {
+export function faultMeasurement(result: SurvivalResult): FaultMeasurement {
+  const { fault, settings, strikes, verified, windowMs = 0, unavailableMs } = result;
+  const metricsOf = (strike: StrikeFigures): Metrics => {
     const { recordsPerSecond, lost, windowMs } = strike;
     const offeredPerSecond = offeredIn(strike, settings);
     if (lost === null) return { offeredPerSecond, recordsPerSecond };
     return { offeredPerSecond, recordsPerSecond, lost, lostSpanMs: lostSpanMs(lost, windowMs ?? 0, offeredPerSecond) };
-  });
-  return { ...entry(fault, settings, rounds), overall: { unavailableMs } };
+  };
+  const worst = worstStrike(result);
+  return {
+    ...entry(fault, settings, []),
+    rounds: strikes.map((strike, round) => ({ round, rate: strike.rate, metrics: metricsOf(strike) })),
+    overall: { ...metricsOf({ ...worst, lost: verified?.lost ?? null, windowMs }), unavailableMs },
+    rate: worst.rate,
+    mayLose: result.promise.mayLose,
+    wasOffline: result.offlineUntilOperator,
+    violation: result.broken,
+  };
 }
 
 function batchingOf({ batchBytes: batch, lingerMs, compression }: Batching): Partial<CellSettings> {
@@ -248,7 +219,7 @@ function risks({ settings, ratePerSecond: offeredPerSecond, producerKills, flips
     lost,
   }));
   return [
-    entry('kill-producer', safe, kills),
+    { ...entry('kill-producer', safe, kills), overall: { offeredPerSecond } },
     ...flips.map(({ replicas, unreadable: lost }) =>
       entry('bad-byte', { ...safe, replicas }, [{ offeredPerSecond, lost }]),
     ),
@@ -258,8 +229,15 @@ function risks({ settings, ratePerSecond: offeredPerSecond, producerKills, flips
 function workload({ workloadAdvice: advice }: Result): Measurement[] {
   if (advice === undefined) return [];
   const { present, rejected, codecStep, advised, environment } = advice;
-  const points = [present, ...rejected, codecStep, advised].filter((one) => one !== undefined);
-  return points.flatMap(({ settings: batching, measured, unsentRecords }: MeasuredPoint) => {
+  const roles = [
+    ['present', present] as const,
+    ...rejected.map((one) => ['rejected', one] as const),
+    ['codec', codecStep] as const,
+    ['advised', advised] as const,
+  ];
+  return roles.flatMap(([role, point]) => {
+    if (point === undefined) return [];
+    const { settings: batching, measured, unsentRecords } = point;
     const settings = { ...batchingOf(batching), ...(environment !== 'local' && { environment }) };
     const { p50Ms, p99Ms, recordsPerBatch, bytesPerRecord, computedBytesPerRecord, nodesCpuUs, peakRates } = measured;
     const overall = {
@@ -267,6 +245,9 @@ function workload({ workloadAdvice: advice }: Result): Measurement[] {
       ...{ computedBytesPerRecord, nodesCpuUsPerRecord: nodesCpuUs, unsentRecords },
     };
     const peaks = peakRates.map((recordsPerSecond) => ({ recordsPerSecond }));
-    return [{ ...entry('workload', settings, []), overall }, entry('workload-peak', settings, peaks)];
+    return [
+      { ...entry('workload', settings, []), role, overall },
+      { ...entry('workload-peak', settings, peaks), role },
+    ];
   });
 }

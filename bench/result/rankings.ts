@@ -31,6 +31,19 @@ export interface Ranking extends Omit<RankingPlan, 'settings'> {
   readonly rows: readonly RankedSetting[];
 }
 
+/** Ranks by the rounds that all settings of a ranking have. A ranking without such a round is left out. */
+export function rankMeasured(
+  plans: readonly RankingPlan[],
+  roundsOf: (plan: RankingPlan, settings: CellSettings) => readonly RankingRound[],
+): Ranking[] {
+  return plans.flatMap((plan) => {
+    const rounds = plan.settings.map((settings) => roundsOf(plan, settings));
+    const complete = Math.min(...rounds.map(({ length }) => length));
+    const comparable = rounds.map((own) => own.slice(0, complete));
+    return complete === 0 ? [] : rank(plan, comparable);
+  });
+}
+
 /** @param rounds those of each setting, in the plan's order */
 export function rank({ settings, ...plan }: RankingPlan, rounds: readonly (readonly RankingRound[])[]): Ranking {
   const rows: RankedSetting[] = [];

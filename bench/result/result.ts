@@ -19,7 +19,7 @@ import type { TimelineFigures } from '../load/timeline.js';
 import type { Verification } from '../load/verify.js';
 import type { YardstickReading } from '../machine/yardstick.js';
 import type { SettingComparison } from './comparisons.js';
-import type { Measurement } from './measurement-list.js';
+import type { Measurement } from './measurement.js';
 import type { Ranking } from './rankings.js';
 
 export type { Environment };
@@ -359,3 +359,6 @@ export interface BenchResult {
   readonly answers: readonly Answer[];
   readonly advice: readonly string[];
 }
+
+/** A result before the answers are derived from it. */
+export type UnansweredResult = Omit<BenchResult, 'advice' | 'recommendation' | 'answers' | 'clientSettings'>;

@@ -9,7 +9,7 @@ import { type BenchPlan, type CellSettings, cellName, durabilityName, references
 import { isOfMainTable, RANKING_ROUNDS, type RankingPlan, rankingsOf, runningEnvironments } from '../plan/rankings.js';
 import { comparisonsOf, findSetting, isWide, type SettingComparison } from '../result/comparisons.js';
 import type { Findings } from '../result/findings.js';
-import { type RankingRound, rank } from '../result/rankings.js';
+import { type RankingRound, rankMeasured } from '../result/rankings.js';
 import type { LightLoadResult } from '../result/result.js';
 import { latencyMs } from '../result/summary.js';
 import { producerLimit } from './cell-costs.js';
@@ -169,16 +169,7 @@ export class SingleProducer {
       ];
     }
     if (due.length > 0) this.#progress.end(STEP_NAMES[subject], name, `${due.length} settings`);
-    this.#findings.rankings = rankingsOf(this.#plan).flatMap((one) => {
-      const rounds = one.settings.map((cell) => this.#roundsOf(one, cell));
-      const complete = Math.min(...rounds.map(({ length }) => length));
-      return complete === 0
-        ? []
-        : rank(
-            one,
-            rounds.map((own) => own.slice(0, complete)),
-          );
-    });
+    this.#findings.rankings = rankMeasured(rankingsOf(this.#plan), (one, cell) => this.#roundsOf(one, cell));
   }
 
   #roundsOf(ranking: RankingPlan, cell: CellSettings): readonly RankingRound[] {

@@ -9,7 +9,6 @@ import { riskSettings } from '../../bench/survival/batching-risks.js';
 import { CURVE_LOADS, curveCells } from '../../bench/knee/curve.js';
 import { type CellSettings, cellName, cellsOf, floorOf, PRESETS } from '../../bench/plan/plan.js';
 import { lightLoadsOf } from '../../bench/plan/light-loads.js';
-import type { Measurements } from '../../bench/report/figures.js';
 import { adviceFor } from '../../bench/report/advice.js';
 import {
   type BenchResult,
@@ -20,6 +19,7 @@ import {
   RESULT_SCHEMA,
   RESULT_SCHEMA_VERSION,
   type SurvivalResult,
+  type UnansweredResult,
 } from '../../bench/result/result.js';
 import { promiseOf } from '../../bench/plan/guarantee.js';
 import { batchingStrikes, type Strike, strikesOf } from '../../bench/plan/strikes.js';
@@ -136,7 +136,7 @@ export function cannedResult(preset: 'default' | 'start' | 'sustained' = 'defaul
   const strikes = [...strikesOf(plan), ...batchingStrikes(plan, risked)].flatMap((strike) =>
     strike.cells.map((cell) => strikeResult(strike, cell)),
   );
-  const result: Measurements = {
+  const result: UnansweredResult = {
     schema: RESULT_SCHEMA,
     schemaVersion: RESULT_SCHEMA_VERSION,
     command: 'varve bench --preset start --payload "<my> & your\'s.ndjson"',

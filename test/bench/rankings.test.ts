@@ -5,6 +5,7 @@ import { planFrom } from '../../bench/plan/options.js';
 import { cellName } from '../../bench/plan/plan.js';
 import { rankingsOf } from '../../bench/plan/rankings.js';
 import { shownAnswers } from '../../bench/report/advice.js';
+import { reportOf } from '../../bench/report/figures.js';
 import { resultPage } from '../../bench/report/html.js';
 import { overviewTables } from '../../bench/report/overview.js';
 import { strikeOutcome } from '../../bench/report/progress-text.js';
@@ -23,11 +24,12 @@ const verdictOf = (...rates) =>
   ).rows.at(-1).verdict;
 
 const plain = (text) => text.replaceAll('\u202f', '').replace(/\s+/g, ' ');
-const firstAnswer = (result) => plain(shownAnswers(result)[0].reasons.join(' '));
+const tablesOf = (result) => overviewTables(reportOf(result));
+const firstAnswer = (result) => plain(shownAnswers(reportOf(result))[0].reasons.join(' '));
 const isSafe = (cell) => cellName(cell) === cellName({ ...rankingsOf(plan)[0].settings[0], producers: 1 });
 
 test('each setting is ranked under the load that it limits, beside its tail and its loss', async () => {
-  const [durability, batching] = overviewTables(await rankedResult());
+  const [durability, batching] = tablesOf(await rankedResult());
   expect(durability.rows.map((row) => plain(row.join('|')))).toEqual([
     'all|sync|4.0 ms|60.0k|link|20.0k|5 batches|8.0 ms|8.0 ms|0|0',
     'all|async|2.0 ms|60.0k|link|40.0k|5 batches|4.0 ms|4.0 ms|0|200 (20 ms)†',
@@ -50,7 +52,7 @@ test('each setting is ranked under the load that it limits, beside its tail and 
 test('a run that is out of time ranks by two rounds, and says so', async () => {
   const result = await rankedResult(undefined, undefined, false);
   expect(result.rankings.flatMap(({ rows }) => rows.filter(({ rates }) => rates.length !== 2))).toEqual([]);
-  expect(overviewTables(result)[1].note).toContain('Ranges of 2 rounds');
+  expect(tablesOf(result)[1].note).toContain('Ranges of 2 rounds');
 });
 
 test('the time of acks=0, which waits for no round trip, does not make a run invalid', async () => {
@@ -84,7 +86,7 @@ test('all settings of a table get rounds of the same length, and the steady ones
 
 test("only the wait for all in-sync replicas is called Kafka's acks=all, and a slow follower shows the difference", async () => {
   const result = await rankedResult();
-  expect(steadyTables(result)[1].rows.map((row) => plain(row.slice(0, 5).join('|')))).toEqual([
+  expect(steadyTables(reportOf(result))[1].rows.map((row) => plain(row.slice(0, 5).join('|')))).toEqual([
     'majority|sync|healthy|4.0 ms|8.0 ms',
     'majority|sync|slow|4.0 ms|8.0 ms',
     'all three|sync|healthy|4.0 ms|8.0 ms',
@@ -180,7 +182,7 @@ test.each([
 
 test('both tables give the safe setting the same rate', async () => {
   let measurements = 0;
-  const [durability, batching] = overviewTables(await rankedResult(() => 1 + measurements++ / 100));
+  const [durability, batching] = tablesOf(await rankedResult(() => 1 + measurements++ / 100));
   expect(durability.rows[0][3]).toBe(batching.rows[2][3]);
 });
 
@@ -190,7 +192,7 @@ test.each([
 ])('a loss %s has the span of its writes', async (_, change, spanMs) => {
   const { survival, ...result } = await rankedResult();
   const changed = { ...result, survival: survival.map((one) => ({ ...one, ...change })) };
-  expect(overviewTables(changed)[0].rows[4][9]).toBe(`4\u202f800 (${spanMs} ms*)`);
+  expect(tablesOf(changed)[0].rows[4][9]).toBe(`4\u202f800 (${spanMs} ms*)`);
 });
 
 test('a loss that showed only at the low rate names that rate', async () => {
@@ -200,7 +202,7 @@ test('a loss that showed only at the low rate names that rate', async () => {
     { rate: 'low', recordsPerSecond: 290, lost: 6 },
   ];
   const slow = survival.map((one) => ({ ...one, verified: { ...one.verified, lost: 6 }, windowMs: 0, strikes }));
-  expect(overviewTables({ ...result, survival: slow })[0].rows[1][10]).toBe('6 at 300/s (20 ms)†');
+  expect(tablesOf({ ...result, survival: slow })[0].rows[1][10]).toBe('6 at 300/s (20 ms)†');
   expect(strikeOutcome({ rate: 'high' }, [slow[0]])).toMatch(/lost 6 records at 300\/s$/);
 });
 
@@ -210,7 +212,7 @@ test('a loss under a load that fell short of its rate names the rate that it rea
     ...one,
     strikes: one.strikes.map((strike) => ({ ...strike, recordsPerSecond: strike.recordsPerSecond / 2.5 })),
   }));
-  const [{ rows }] = overviewTables({ ...result, survival: short });
+  const [{ rows }] = tablesOf({ ...result, survival: short });
   expect([rows[0][9], rows[3][9]].map(plain)).toEqual(['0 at 4.00k/s', '4800 at 4.00k/s (480 ms*)']);
   expect(firstAnswer({ ...result, survival: short })).toContain('The safe setting lost nothing at 4.00k/s.');
   for (const line of resultText({ ...result, survival: short }).split('\n'))
@@ -225,7 +227,7 @@ test('the losses are stated at the rate that the run chose, and come from that r
     return { ...one, verified: { ...one.verified, lost }, strikes };
   });
   // The faults that compare batching lost 480 records under this setting, at 1,000 a second.
-  const [{ rows, note }] = overviewTables({ ...result, survival: chosen });
+  const [{ rows, note }] = tablesOf({ ...result, survival: chosen });
   expect(plain(rows[3][9])).toBe('240 (480 ms*)');
   expect(note).toContain('at 500/s each');
 });
@@ -235,7 +237,7 @@ test('a rate is shown as the range of its rounds, and its bar has a line for tha
   const result = await rankedResult(({ flush, batch }, { window }) =>
     flush === 'async' && batch > 16_384 && window === plan.window && round++ % 2 === 0 ? 0.85 : 1,
   );
-  expect(overviewTables(result)[0].rows[1][3]).toBe('51.0k–60.0k');
+  expect(tablesOf(result)[0].rows[1][3]).toBe('51.0k–60.0k');
   const lines = (one) => parseHTML(resultPage(one)).document.querySelectorAll('.safety line').length;
   expect(lines(result) - lines(await rankedResult())).toBe(3);
 });
