@@ -14,7 +14,8 @@
  *
  * A measurement whose rounds are too few or too noisy is undecided, and a comparison with one does not pass.
  */
-import { type CellSettings, cellName } from '../plan/plan.js';
+import { gateCell } from '../plan/gate.js';
+import { type CellSettings, cellName, showsCellRates } from '../plan/plan.js';
 import type { LoadName, SettingMeasurement } from '../result/measurement.js';
 import { speedsOf } from '../result/measurement-list.js';
 import type { BenchResult } from '../result/result.js';
@@ -60,11 +61,16 @@ export function comparedName({ settings, load }: Pick<ComparedCell, 'settings' |
   return cellName(settings) + (LOAD_SUFFIXES[load] ?? '');
 }
 
-/** The measurements that have a rate. One write with acks=0 waits for nothing, so its rate is that of the machine. */
+/** The measurements whose rates say something about the build. */
 export function comparable(result: BenchResult): SettingMeasurement[] {
-  return speedsOf(result).filter(
-    (one) => reached(one).size > 0 && (one.load !== 'one-write' || one.settings.acks !== 0),
-  );
+  const { plan } = result;
+  const counts = ({ load, settings }: SettingMeasurement): boolean => {
+    // One write with acks=0 waits for nothing, so its rate is that of the machine.
+    if (load === 'one-write') return settings.acks !== 0;
+    // The other peak rates of a short run have one brief round, which only verifies records.
+    return load !== 'peak' || showsCellRates(plan) || cellName(settings) === cellName(gateCell(plan));
+  };
+  return speedsOf(result).filter((one) => counts(one) && reached(one).size > 0);
 }
 
 /** One cell's log throughput per round, relative to the baseline. */

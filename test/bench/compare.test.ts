@@ -9,6 +9,7 @@ import { type Comparison, compareResults } from '../../bench/compare/compare-res
 import { cannotTell } from '../../bench/compare/gate.js';
 import { readResult } from '../../bench/result/read-result.js';
 import { checkSameWork, otherDifferences } from '../../bench/compare/same-work.js';
+import { GATE_ROUNDS, gateSteps } from '../../bench/plan/gate.js';
 import { type CellSettings, cellName } from '../../bench/plan/plan.js';
 import type { BenchResult } from '../../bench/result/result.js';
 import { comparePairs, randomFrom } from '../../harness/statistics.js';
@@ -131,16 +132,41 @@ describe('with one round per build', () => {
   });
 });
 
-test('two results of the preset start are compared by the rates that they print', async () => {
-  const runAt = (seed: number, speed: number) => {
+describe('two results of the preset start', () => {
+  /** Only the setting that the plan repeats has more than one round at its peak, each with up to 20 % of noise. */
+  async function runAt(seed: number, { printed = 1, peak = 1, rounds = GATE_ROUNDS } = {}): Promise<BenchResult> {
     const random = randomFrom(seed);
-    return rankedResult(() => speed * (0.95 + 0.1 * random()));
-  };
-  const base = await runAt(1, 1);
-  expect(compareResults(base, await runAt(2, 1), TOLERANCE).regressions).toEqual([]);
-  expect(compareResults(base, await runAt(3, 2 / 3), TOLERANCE).regressions).toContain(
-    'cloud (emulated) acks=all sync 16k none 1k, one producer',
-  );
+    const result = await rankedResult(() => printed * (0.95 + 0.1 * random()));
+    const repeated = gateSteps(result.plan).flatMap((step) => (step.kind === 'cell' ? cellName(step.cell) : []));
+    const cells = result.cells.map((cell) => ({
+      ...cell,
+      rounds: Array.from({ length: repeated.includes(cellName(cell.settings)) ? rounds : 1 }, (_, round) => {
+        const speed = peak * (0.8 + 0.4 * random());
+        return { ...cell.rounds[0]!, round, ratioToFloor: 0.5 * speed, recordsPerSecond: 1e5 * speed };
+      }),
+    }));
+    return { ...result, cells };
+  }
+  const compared = async (change?: Parameters<typeof runAt>[1]) =>
+    compareResults(await runAt(1), await runAt(2, change), TOLERANCE);
+
+  test('of one build pass', async () => {
+    expect(await compared()).toMatchObject({ regressions: [], undecided: [], unmatched: [] });
+  });
+
+  test('fail if the rates that they print have lost a third', async () => {
+    const { regressions } = await compared({ printed: 2 / 3 });
+    expect(regressions).toContain('cloud (emulated) acks=all sync 16k none 1k, one producer');
+  });
+
+  test('fail if the code has lost a third, although the emulated hardware hides that', async () => {
+    expect((await compared({ peak: 2 / 3 })).regressions).toEqual(['acks=all sync 256k none 1k']);
+  });
+
+  test('do not pass on the emulated rates alone, as in the results of earlier releases', async () => {
+    const { undecided } = compareResults(await runAt(1, { rounds: 1 }), await runAt(2, { rounds: 1 }), TOLERANCE);
+    expect(undecided).toEqual(['acks=all sync 256k none 1k']);
+  });
 });
 
 test.each([

@@ -1,0 +1,110 @@
+/** Injects a run's faults: those of nodes, and the killed producers and flipped bytes that show what batching risks. */
+import { join } from 'node:path';
+import type { StepKinds } from '../../harness/report/progress.js';
+import type { RecordSource } from '../payload/record-source.js';
+import { faultKind, faultName } from '../plan/fault.js';
+import type { BenchPlan } from '../plan/plan.js';
+import { isRanked } from '../plan/rankings.js';
+import { batchingStrikes, type PacedStrike, type Strike, sustainableRate } from '../plan/strikes.js';
+import { strikeName, strikeOutcome } from '../report/progress-text.js';
+import type { Findings } from '../result/findings.js';
+import type { SingleProducer } from '../round/single-producer.js';
+import { attemptStrike } from '../survival/attempts.js';
+import { brokenBy, measureRisks, riskSettings } from '../survival/batching-risks.js';
+import { possibleStrikes, SurvivalTest } from '../survival/survival-test.js';
+import type { RunState } from './state.js';
+
+/** Estimated duration of one fault test, mostly the restart and the election. */
+const STRIKE_SECONDS = 7;
+/** Estimated duration of the producer kills and the flipped bytes. */
+const RISKS_SECONDS = 17;
+
+/** @param strikes the faults of nodes that are left */
+export function faultSteps(plan: BenchPlan, findings: Findings, strikes: number): StepKinds {
+  return {
+    risks: { count: Number(hasRisksLeft(plan, findings)), expectedSeconds: RISKS_SECONDS },
+    survival: { count: strikes, expectedSeconds: STRIKE_SECONDS },
+  };
+}
+
+export function faultSeconds({ plan, findings }: RunState, strikes: number): number {
+  return strikes * STRIKE_SECONDS + (hasRisksLeft(plan, findings) ? RISKS_SECONDS : 0);
+}
+
+function hasRisksLeft({ workload, survival }: BenchPlan, { batchingRisks }: Findings): boolean {
+  return workload !== undefined && survival !== 'none' && batchingRisks === undefined;
+}
+
+/** Kills producers and flips bytes. @returns the faults of nodes that the same settings get */
+export async function measureBatchingRisks({
+  options,
+  plan,
+  records,
+  findings,
+  progress,
+}: RunState): Promise<Strike[]> {
+  const { workloadAdvice, warnings, failures } = findings;
+  if (workloadAdvice === undefined) return [];
+  const settings = riskSettings(workloadAdvice);
+  const { payload } = records.stated!;
+  if (hasRisksLeft(plan, findings)) {
+    const name = 'killing producers, and corrupting stored bytes';
+    progress.begin(name);
+    findings.batchingRisks = await measureRisks(options, settings, payload, warnings);
+    failures.push(...findings.batchingRisks.flatMap(brokenBy));
+    progress.end('risks', name, `counted the losses of ${settings.length} ways of batching`);
+  }
+  const cells = settings.map(({ batchBytes: batch, ...rest }) => ({
+    ...rest,
+    batch,
+    recordBytes: payload.recordBytes,
+  }));
+  return possibleStrikes(batchingStrikes(plan, cells), warnings);
+}
+
+/** Injects the faults that are not done yet. @param afterEach called after each of them */
+export async function injectFaults(
+  run: RunState,
+  planned: readonly Strike[],
+  single: SingleProducer,
+  afterEach?: () => void,
+): Promise<void> {
+  const { options, findings } = run;
+  const folder = join(options.folder, `faults-${findings.strikesDone}`);
+  const test = new SurvivalTest(run.power, { ...options, folder });
+  const peaks = run.plan.ratePerSecond === undefined ? single.peaks() : [];
+  let seconds = STRIKE_SECONDS;
+  for (const strike of planned.slice(findings.strikesDone)) {
+    const before = run.elapsed;
+    const consequence = `only ${findings.strikesDone} of ${planned.length} faults were injected`;
+    if (!strike.isRequired && run.givesUp(seconds, consequence)) break;
+    const paced = { ...strike, perSecond: sustainableRate(strike, peaks) };
+    await inject(run, test, paced, planned.length - findings.strikesDone);
+    seconds = run.elapsed - before;
+    findings.strikesDone += 1;
+    run.save();
+    afterEach?.();
+  }
+  await test.close();
+}
+
+/** @param left the faults that the run has yet to inject, with this one */
+async function inject(run: RunState, test: SurvivalTest, strike: PacedStrike, left: number): Promise<void> {
+  const { findings, progress } = run;
+  const { fault, rate, cells } = strike;
+  const isSimulated = faultKind(fault).power && run.power?.isSimulated === true;
+  const name = `${isSimulated ? 'simulated ' : ''}${strikeName(strike)}`;
+  progress.begin(name);
+  const payload = rate === 'moderate' ? run.records.stated!.payload : undefined;
+  const sources = (): RecordSource[] => cells.map(({ recordBytes }) => run.nextSource(recordBytes, payload));
+  // A ranked run injects its faults first, and has most of its other parts left.
+  const hasTime = (): boolean => run.hasTime(isRanked(run.plan) ? progress.secondsLeft : left * STRIKE_SECONDS);
+  const { results, warnings } = await attemptStrike(strike, (attempt) => test.run(attempt, sources()), hasTime);
+  findings.warnings.push(...warnings);
+  for (const { settings, broken } of results) {
+    if (broken === undefined) continue;
+    findings.failures.push(`${faultName(fault, settings)}: ${broken}${isSimulated ? ' (simulated power cut)' : ''}`);
+  }
+  findings.strikeResults.push(...results);
+  progress.end('survival', name, strikeOutcome(strike, results));
+}
