@@ -1,5 +1,5 @@
 /** `varve bench`: flags, output files and exit code. */
-import { mkdirSync, renameSync, rmdirSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, renameSync, rmdirSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { Command } from 'commander';
 import { argument } from '../src/input/argument.js';
@@ -44,6 +44,7 @@ const FILE_FLAGS = ['json', 'html', 'csv', 'markdown', 'junit'] as const;
 type OutputPaths = Partial<Record<(typeof FILE_FLAGS)[number] | 'hgrm', string>>;
 
 const CLIENT_NAMES: readonly ClientName[] = ['java', 'librdkafka', 'kafkajs', 'varve'];
+const UNFINISHED_FILE = 'unfinished.json';
 const EXIT_FAILED = 1;
 const EXIT_HELP = `
 Exit code: 0 done; 1 a guarantee was violated, or the run could not finish;
@@ -132,8 +133,10 @@ export function benchCommand(): Command {
     (flags: BenchFlags & OutputFlags & { readonly rerun?: string; readonly resume?: string }) => {
       if ('target' in flags) return benchTarget(command);
       if (flags.resume !== undefined) {
-        const resumed = readUnfinishedRun(parsePath(flags.resume));
-        return bench(resumed.plan, flags, new KeptRun(parsePath(flags.resume)), resumed);
+        const path = parsePath(flags.resume);
+        const file = existsSync(join(path, UNFINISHED_FILE)) ? join(path, UNFINISHED_FILE) : path;
+        const resumed = readUnfinishedRun(file);
+        return bench(resumed.plan, flags, new KeptRun(file), resumed);
       }
       return bench(
         flags.rerun === undefined ? planFrom(flags, remoteKindOf(flags)) : readResult(flags.rerun).plan,
@@ -194,7 +197,7 @@ class KeptRun {
     if (this.#isGivenUp) return;
     try {
       if (this.#file === undefined) {
-        this.#file = join(folderOf(run.startedAt), 'unfinished.json');
+        this.#file = join(folderOf(run.startedAt), UNFINISHED_FILE);
         mkdirSync(dirname(this.#file), { recursive: true });
         tell(`if this is interrupted: varve bench --resume ${this.#file}`);
       }
@@ -204,6 +207,11 @@ class KeptRun {
       this.#isGivenUp = true;
       tell(`this run cannot be resumed: ${(error as Error).message}`);
     }
+  }
+
+  /** The first hint has scrolled away by the time that a run is interrupted. */
+  remind(): void {
+    if (this.#file !== undefined && !this.#isGivenUp) say(`to continue: varve bench --resume ${this.#file}`);
   }
 
   /** Removes the file, and its folder if empty. */
@@ -255,6 +263,7 @@ async function bench(
       workspace.cleanup.hasPartialResult = soFar !== undefined;
       const reported = soFar && report(soFar).catch(({ message }: Error) => say(`warning: ${printable(message)}`));
       await Promise.all([reported, remote?.close()]);
+      kept.remind();
     };
     workspace.cleanup.onInterrupt = () => (interrupted ??= interrupt());
     const result = await runBench({

@@ -53,7 +53,9 @@ export function checkSameWork(base: BenchResult, next: BenchResult): void {
       `the runs have no setting in common, so nothing can be compared. Repeat one of them with the flags of the other: ${base.command}`,
     );
   }
-  for (const [name, { valid, problems }] of Object.entries({ first: base, second: next })) {
+  for (const [name, { valid, problems, unfinished }] of Object.entries({ first: base, second: next })) {
+    if (unfinished)
+      throw refused(`the ${name} run was interrupted: finish it with "varve bench --resume", or repeat it`);
     if (!valid) throw refused(`the ${name} run is invalid: ${problems[0]}`);
   }
 }

@@ -94,12 +94,13 @@ describe('varve bench, on a real cluster', () => {
     expect(stderr).toMatch(/^warning: --dir: created /);
 
     const [, unfinished] = /^if this is interrupted: varve bench --resume (.*)$/m.exec(stderr)!;
+    expect(stderr).toContain(`to continue: varve bench --resume ${unfinished}\n`);
     const kept = join(folder, dirname(unfinished!));
     expect(readResult(join(kept, 'report.html'))).toMatchObject({
       unfinished: true,
       cells: [{ rounds: [{ round: 0 }] }],
     });
-    const { result, stderr: resumed } = await bench(`--resume ${unfinished} --hgrm latencies`);
+    const { result, stderr: resumed } = await bench(`--resume ${dirname(unfinished!)} --hgrm latencies`);
     expect(resumed).not.toContain('round 1/2');
     expect(result.problems.filter((problem) => problem.includes('when the run began'))).toEqual([]);
     expect(result.cells.map(({ rounds }) => rounds.map(({ round }) => round))).toEqual([[0, 1]]);

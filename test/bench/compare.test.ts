@@ -209,6 +209,10 @@ describe('mismatched runs', () => {
     expect(() => checkSameWork(run, invalid)).toThrow('the second run is invalid');
   });
 
+  test('are refused when one of them was interrupted, since what it lacks may be slower', () => {
+    expect(() => checkSameWork(run, { ...run, unfinished: true })).toThrow('the second run was interrupted');
+  });
+
   test('are refused when no cell is in both, instead of finding no regression', () => {
     const [first, ...others] = run.cells;
     expect(() => checkSameWork({ ...run, cells: [first!] }, { ...run, cells: others })).toThrow(/no setting in common/);
