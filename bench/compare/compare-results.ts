@@ -16,6 +16,7 @@
  */
 import { gateCell } from '../plan/gate.js';
 import { type CellSettings, cellName, showsCellRates } from '../plan/plan.js';
+import { groupBy } from '../result/losses.js';
 import type { LoadName, SettingMeasurement } from '../result/measurement.js';
 import { speedsOf } from '../result/measurement-list.js';
 import type { BenchResult } from '../result/result.js';
@@ -92,13 +93,17 @@ export function compareResults(base: BenchResult, next: BenchResult, tolerance: 
     pooledNoise(
       pairs.filter((one) => one.load === load && one.isLinkFull === isLinkFull).flatMap((one) => [one.base, one.next]),
     );
-  const estimates = pairs.map((pair) => compareSamples(pair.next, pair.base, noiseOf(pair)));
-  const cells = holm(estimates.map(({ chance }) => chance)).map((chance, i): ComparedCell => {
-    const { settings, load, isLinkFull } = pairs[i]!;
-    const { ratio, interval } = estimates[i]!;
-    const isObvious = interval.low === 0 && ratio < OBVIOUS_RATIO;
-    const verdict = chance < SIGNIFICANT || isObvious ? (ratio < 1 ? 'slower' : 'faster') : 'not distinguishable';
-    return { settings, load, isLinkFull, ratio, interval, chance, verdict };
+  // The loads share the significance level equally, so that the one peak rate of a short run does not drown among its emulated rates.
+  const byLoad = groupBy(pairs, ({ load }) => load);
+  const cells = byLoad.flatMap((some) => {
+    const estimates = some.map((pair) => compareSamples(pair.next, pair.base, noiseOf(pair)));
+    return holm(estimates.map(({ chance }) => byLoad.length * chance)).map((chance, i): ComparedCell => {
+      const { settings, load, isLinkFull } = some[i]!;
+      const { ratio, interval } = estimates[i]!;
+      const isObvious = interval.low === 0 && ratio < OBVIOUS_RATIO;
+      const verdict = chance < SIGNIFICANT || isObvious ? (ratio < 1 ? 'slower' : 'faster') : 'not distinguishable';
+      return { settings, load, isLinkFull, ratio, interval, chance, verdict };
+    });
   });
   const all = together(pairs);
   const isRegression = ({ ratio, verdict }: { readonly ratio: number; readonly verdict: Verdict }) =>

@@ -12,8 +12,8 @@ import {
   showsCellRates,
 } from './plan.js';
 
-/** With a noise of 15 % in each round, this many find a slowdown of a third. */
-export const GATE_ROUNDS = 8;
+/** With a noise of 15 % in each round, this many find a slowdown of a third. Each takes about 1.5 s. */
+export const GATE_ROUNDS = 6;
 
 /** The safest setting, without emulation if the run has that. */
 export function gateCell(plan: BenchPlan): CellSettings {

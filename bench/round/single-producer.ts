@@ -168,7 +168,8 @@ export class SingleProducer {
         },
       ];
     }
-    if (due.length > 0) this.#progress.end(STEP_NAMES[subject], name, `${due.length} settings`);
+    if (due.length > 0)
+      this.#progress.end(STEP_NAMES[subject], name, `${due.length} setting${due.length === 1 ? '' : 's'}`);
     this.#findings.rankings = rankMeasured(rankingsOf(this.#plan), (one, cell) => this.#roundsOf(one, cell));
   }
 
