@@ -112,6 +112,7 @@ interface Addon {
   prepareSegment(segment: NativeSegmentHandle, bytes: number): void;
   markSegmentStandby(segment: NativeSegmentHandle): void;
   releaseSegmentTail(segment: NativeSegmentHandle): Promise<void>;
+  releaseSegmentAhead(segment: NativeSegmentHandle): boolean;
   releaseSegmentTailSync(segment: NativeSegmentHandle): void;
   touchSegment(segment: NativeSegmentHandle, position: number, length: number, isExact?: 0 | 1): Promise<void>;
   syncSegment(segment: NativeSegmentHandle, isUrgent: 0 | 1): Promise<void>;

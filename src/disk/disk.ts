@@ -216,6 +216,11 @@ export interface SegmentFile {
   /** Asks the background thread to preallocate and prefault this many bytes after `size`. */
   prepare(bytes: number): void;
   /**
+   * Frees what was preallocated, except for the next 64 KiB. Unlike after `releaseTail`, appends go on, and allocate it again.
+   * @returns whether there was any
+   */
+  releaseAhead(): boolean;
+  /**
    * Declares that this is a follower's copy. Until it has a reader, direct flushes drop all but its end from the page cache. Absent
    * if the backend cannot do that.
    */

@@ -131,6 +131,10 @@ export class NativeSegment implements SegmentFile {
     if (!this.#closed) this.#native.prepareSegment(this.#handle, bytes);
   }
 
+  releaseAhead(): boolean {
+    return !this.#closed && this.#native.releaseSegmentAhead(this.#handle);
+  }
+
   markStandby(): void {
     if (!this.#isStandby && !this.#closed) this.#native.markSegmentStandby(this.#handle);
     this.#isStandby = true;

@@ -148,6 +148,10 @@ export class PortableSegment implements SegmentFile, JournalSegment {
 
   prepare(): void {}
 
+  releaseAhead(): boolean {
+    return false;
+  }
+
   async releaseTail(): Promise<void> {
     this.releaseTailSync();
   }

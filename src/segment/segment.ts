@@ -260,6 +260,11 @@ export class Segment implements SegmentName, Evictable {
     return isUrgent ? file.touch(position, bytes) : this.#source.budget.load(this, position, bytes);
   }
 
+  /** @see SegmentFile.releaseAhead */
+  releaseAhead(): boolean {
+    return this.#file?.releaseAhead() ?? false;
+  }
+
   /** Frees the preallocated space of a finished segment, if its writable mapping is still open. */
   async releaseTail(): Promise<void> {
     if (!this.isActive) await this.#file?.releaseTail();

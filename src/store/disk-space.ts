@@ -286,7 +286,12 @@ export class DiskSpace implements LogSpace {
   #lendToJournal(freeBytes: number): boolean {
     const { journalFileBytes, journalGroupMaxBytes } = this.#bounds;
     // Less than a file is of no use to the journal, and would lie free for other programs.
-    if (freeBytes + this.#reserve.bytes + this.headroom.file.bytes < journalFileBytes.min) return false;
+    if (freeBytes + this.#reserve.bytes + this.headroom.file.bytes < journalFileBytes.min) {
+      // A segment may have preallocated the earlier slices.
+      const hasFreed = this.#user!.releaseUnused();
+      if (hasFreed) this.#user!.journal.retry();
+      return hasFreed;
+    }
     const neededBytes = Math.min(this.#user!.journalBytes(1), journalFileBytes.min + journalGroupMaxBytes);
     const bytes = Math.max(0, neededBytes - freeBytes) + JOURNAL_SLACK_BYTES * 4 ** this.#journalSlices;
     if (!this.#lendSlice('journal', this.#journalSlices, bytes, 0)) return false;

@@ -396,6 +396,8 @@ export class Store {
       const sizes = { journalFileBytes: this.#plan.journalFileBytes, reserveBytes: space.wholeBytes, logBytes };
       return { ...sizes, storesOnDisk: this.storesOnDisk, lacksSpace, lacksReserve: lacksSpace && space.isSpent };
     });
+    // Owners refuse writes on a low disk, so no append would ever lack the space and free it. The next check sees the result.
+    if (room.level !== 'ample') this.#releaseAhead();
     const { journalFileBytes } = this.#plan;
     const before = this.#journalMaxBytes;
     this.#journalMaxBytes = journalLimit({ ...this.options, journalFileBytes }, room.totalBytes / this.storesOnDisk);
@@ -480,7 +482,7 @@ export class Store {
   }
 
   /**
-   * Frees the spare journal files and the preallocated tails of rolled segments. They only save time, so no write is refused for them.
+   * Frees the spare journal files and the preallocated tails of segments. They only save time, so no write is refused for them.
    * @returns whether there were any
    */
   #releaseUnused(): boolean {
@@ -490,11 +492,18 @@ export class Store {
       for (const path of spares) this.#runtime.disk.dropFile(path);
       let hasFreed = spares.length > 0;
       for (const log of this.#registry.logs.values()) hasFreed = log.segments.releaseTails() || hasFreed;
-      return hasFreed;
+      return this.#releaseAhead() || hasFreed;
     } catch (error) {
       this.#fail(error);
       return false;
     }
+  }
+
+  /** An active segment preallocates whatever it finds free, even a slice that was freed for the journal. */
+  #releaseAhead(): boolean {
+    let hasFreed = false;
+    for (const log of this.#registry.logs.values()) hasFreed = log.segments.list.active.releaseAhead() || hasFreed;
+    return hasFreed;
   }
 
   /**

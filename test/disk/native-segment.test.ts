@@ -211,6 +211,37 @@ test.each(WRITERS)('%s: a finished segment frees exactly the space allocated aft
   expect(stored.subarray(0, segment.size).equals(view)).toBe(true);
 });
 
+test.each(WRITERS)('%s: an active segment gives up its preallocated space, and allocates it again', async (writer) => {
+  requireAddon();
+  const { disk, root } = await temporaryDisk();
+  const segment = disk.createSegment('s.log', { reserveBytes: 64 * MIB, writer });
+  const heldBytes = async () => (await stat(join(root, 's.log'))).blocks * 512;
+  const pieces = [];
+  const append = (count, bytes) => {
+    for (let i = 0; i < count; i++) {
+      pieces.push(Buffer.alloc(bytes, `${pieces.length},`));
+      segment.append(pieces.at(-1), 0, bytes);
+    }
+  };
+  append(60, 100_001);
+  const view = segment.view(0, segment.size);
+  expect(await heldBytes()).toBeGreaterThan(segment.size + MIB);
+  expect([segment.releaseAhead(), segment.releaseAhead()]).toEqual([true, false]);
+  expect(await heldBytes()).toBeLessThan(segment.size + 192 * 1024);
+  expect(disk.stats().mappedBytes).toBeLessThan(segment.size + 192 * 1024);
+  // The background thread preallocates and prefaults meanwhile.
+  for (let round = 0; round < 200; round++) {
+    segment.prepare(2 * MIB);
+    append(8, round % 2 === 0 ? 301 : 20_001);
+    segment.releaseAhead();
+  }
+  await segment.sync();
+  const whole = Buffer.concat(pieces);
+  expect(view.equals(whole.subarray(0, view.length))).toBe(true);
+  expect(segment.view(0, segment.size).equals(whole)).toBe(true);
+  expect((await disk.readFile('s.log')).subarray(0, segment.size).equals(whole)).toBe(true);
+});
+
 test('preallocated space that was kept for live views is not freed', async () => {
   const { disk, root } = await temporaryDisk();
   const bytes = Buffer.alloc(MIB, 'x');
@@ -220,6 +251,7 @@ test('preallocated space that was kept for live views is not freed', async () =>
   await segment.sync();
   segment.close();
   const again = disk.openSegment('s.log', { reserveBytes: 4 * MIB, size: 10, writable: true, keepTail: true });
+  expect(again.releaseAhead()).toBe(false);
   await again.releaseTail();
   expect(view.equals(bytes)).toBe(true);
   expect((await stat(join(root, 's.log'))).blocks * 512).toBeGreaterThanOrEqual(MIB);

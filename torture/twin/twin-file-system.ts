@@ -275,7 +275,7 @@ export class TwinFileSystem {
 
   /** Throws ENOSPC unless fallocate would succeed. XFS wants free space for the whole range, even for blocks that the file has. */
   takeRange(file: TwinFile, from: number, to: number): void {
-    const start = this.type === 'xfs' ? from : Math.max(from, file.size);
+    const start = this.type === 'xfs' ? from : Math.max(from, file.heldBytes);
     this.takeSpace(to - start, 'fallocate');
   }
 

@@ -140,6 +140,7 @@ export class TwinFile {
 
   /** Extends the file with zeros to `to` bytes, like fallocate. */
   allocate(to: number): void {
+    this.#released = Math.min(this.#released, Math.max(0, this.#size - to));
     if (to <= this.#size) return;
     this.#provide(to);
     this.#resize(to);

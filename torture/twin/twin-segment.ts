@@ -138,6 +138,18 @@ export class TwinSegment implements SegmentFile {
     void this.#process.call('touch', this.path, bytes, () => this.#prepare()).catch(() => {});
   }
 
+  releaseAhead(): boolean {
+    if (this.#closed || this.#process.isDead) return false;
+    if (!this.#writable || this.#hasKeptTail || this.#process.health.failure !== undefined) return false;
+    this.#prepareTarget = 0;
+    const kept = roundUp(this.#size + MIN_CHUNK_BYTES);
+    if (this.#allocated <= kept) return false;
+    this.file.release(kept);
+    this.#allocated = kept;
+    this.#nextChunk = MIN_CHUNK_BYTES;
+    return true;
+  }
+
   async releaseTail(): Promise<void> {
     if (this.#closed) return;
     this.#ended = true;

@@ -208,6 +208,13 @@ Napi::Value release_segment_tail_sync(Call& call) {
   return {};
 }
 
+// releaseSegmentAhead(segment) → boolean
+Napi::Value release_segment_ahead(Call& call) {
+  auto* handle = open_segment_argument(call);
+  if (call.failed()) return {};
+  return Napi::Boolean::New(call.env, handle->segment->release_ahead());
+}
+
 // touchSegment(segment, position, length, isExact?) → promise
 Napi::Value touch_segment(Call& call) {
   auto* handle = open_segment_argument(call);
@@ -306,6 +313,7 @@ void export_segment(Napi::Object exports) {
       {"prepareSegment", prepare_segment},
       {"markSegmentStandby", mark_segment_standby},
       {"releaseSegmentTail", release_segment_tail},
+      {"releaseSegmentAhead", release_segment_ahead},
       {"releaseSegmentTailSync", release_segment_tail_sync},
       {"touchSegment", touch_segment},
       {"syncSegment", sync_segment},

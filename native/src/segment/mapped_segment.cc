@@ -448,9 +448,31 @@ void MappedSegment::prepare(uint64_t from) {
     if (ended_.load(std::memory_order_acquire)) return;
     if (writer_ == SegmentWriter::cheaper && !touches_.load(std::memory_order_relaxed)) return;
     const uint64_t bytes = std::min(kPopulatePieceBytes, round_up(to - at, page_bytes()));
+    // After `release_ahead`, prefaulting would take the freed blocks back.
+    if (at + bytes > round_up(allocated_bytes(), page_bytes())) return;
     if (madvise(base_ + at, bytes, MADV_POPULATE_WRITE) != 0) return;
     touched_to_.store(at + bytes, std::memory_order_relaxed);
   }
+}
+
+bool MappedSegment::release_ahead() {
+  if (!writable_ || has_kept_tail_ || context_->health().failed()) return false;
+  // A `prepare` job that has not started yet must not take the space again.
+  prepare_target_.store(0, std::memory_order_release);
+  const uint64_t kept = round_up(size_ + kMinChunkBytes, page_bytes());
+  if (allocated_bytes() <= kept) return false;
+  const std::lock_guard grow_lock(grow_mutex_);
+  const std::lock_guard populate_lock(populate_mutex_);
+  const uint64_t to = allocated_bytes();
+  PooledFile::Use file;
+  if (file_.use(file)) return false;
+  // A call that fails may have freed a part, so the whole range must be allocated again before it is written.
+  const int error = release_blocks(file.descriptor(), kept, to);
+  allocated_.store(kept, std::memory_order_release);
+  context_->shrunk(to - kept);
+  touched_to_.store(std::min(kept, touched_to_.load(std::memory_order_relaxed)), std::memory_order_relaxed);
+  next_chunk_ = kMinChunkBytes;
+  return error == 0;
 }
 
 void MappedSegment::release_tail(uint64_t stored_bytes) {

@@ -134,6 +134,10 @@ class MappedSegment {
   // ignored, since the append will meet them again.
   void prepare(uint64_t from);
 
+  // Frees the space that was preallocated beyond the next kMinChunkBytes, and returns whether there was any. Appends go on, and
+  // preallocation starts small again. Only the appending thread may call it.
+  bool release_ahead();
+
   // Declares that nothing more is appended. `release_tail` may follow, on any thread.
   void end() { ended_.store(true, std::memory_order_release); }
   // Frees the unused blocks after `stored_bytes`. The file keeps its length, and the range still reads as zeros. Best effort.

@@ -53,6 +53,7 @@ class SegmentContext {
   // Registers a newly mapped segment. May be called from any thread.
   void mapped(MappedSegment& segment, const std::string& path);
   void grown(uint64_t bytes) { mapped_bytes_.fetch_add(bytes, std::memory_order_relaxed); }
+  void shrunk(uint64_t bytes) { mapped_bytes_.fetch_sub(bytes, std::memory_order_relaxed); }
   void left_by_engine() { held_.fetch_add(1, std::memory_order_relaxed); }
   void unmapped(MappedSegment& segment);
   // Unmaps a range of a registered segment. Dropping the last reference to a large removed file can take most of a second, so

@@ -214,7 +214,11 @@ const CASES = Object.entries(SUBJECTS).flatMap(([name, subject]) =>
   ),
 );
 const isSlow = ({ name, size, resource }) => name === 'queue' && size > 1 && !resource.includes('disk');
-const isChosen = (each, i) => process.env.EXHAUSTION === 'all' || (i % 17 === 2 && !isSlow(each));
+/** Here the emptied table frees enough only if its active segment gives up what it has preallocated. */
+const needsPreallocated = ({ remedy, resource, size, type }) =>
+  remedy === 'deleting its keys' && resource.includes('restarts') && size === 1 && type === 'ext4';
+const isChosen = (each, i) =>
+  process.env.EXHAUSTION === 'all' || (i % 17 === 2 && !isSlow(each)) || needsPreallocated(each);
 
 test.each(CASES.filter(isChosen).map((each) => [each.name, each.size, each.resource, each.type, each.remedy, each]))(
   'a %s on %i nodes that has exhausted %s (%s) takes writes again after %s',

@@ -136,6 +136,16 @@ describe.each(['ext4', 'xfs'])('on %s', (type) => {
     },
   );
 
+  test("a burst ends although a segment preallocates the slice that was freed for the journal", () => {
+    const burst = async (host) => {
+      host.leave(3_178_496);
+      const codes = await Promise.all(Array.from({ length: 13 }, () => codeOf(host.append(600_000))));
+      expect(['ok', 'DISK_FULL']).toEqual(expect.arrayContaining([...new Set(codes)]));
+      await host.expectRemedy();
+    };
+    return simulate(type, burst, { options: { directFlushBytes: 0, journalFileBytes: MIB } });
+  });
+
   // A new store has no spare journal file, so the burst's group must take a new one and then lengthen it.
   test.each(isAll ? Array.from({ length: 56 }, (_, i) => 2048 + 128 * i) : [4736, 7040])(
     'a burst onto %i KiB ends in a new store, and so does the deletion behind it',
