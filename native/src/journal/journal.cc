@@ -329,6 +329,8 @@ void Journal::collect() {
   collected_ticket_ = submitted_ticket_;
   awaited_ticket_ = requested_ticket_;
   if (due_ticket_ <= durable_ticket_) due_ticket_ = sync_ticket_;
+  VARVE_ASSERT(durable_ticket_ <= written_ticket_ && journal_ticket_ <= collected_ticket_);
+  VARVE_ASSERT(requested_ticket_ <= sync_ticket_ && due_ticket_ <= sync_ticket_ && sync_ticket_ <= submitted_ticket_);
   run_ = {};
   if (!taken_async_.since) taken_async_.since = queue_async_.since;
   taken_async_.bytes += queue_async_.bytes;
@@ -559,7 +561,8 @@ std::optional<Failure> Journal::roll() {
 }
 
 // Leaves an oversized file, so that a checkpoint can free it. The next file begins with a group without records: the old file's
-// end block then proves that the new one exists, as after any roll. Pending marks must lead the next group, so they put it off.
+// end block then proves that the new one exists, as after any roll. Trimming waits while durable marks are unwritten,
+// because they must lead the next group.
 std::optional<Failure> Journal::trim() {
   if (!files_.request_fitting(file_.number + 1) || !files_.is_oversized(file_) || direct_.oldest_mark()) return std::nullopt;
   if (auto failure = roll()) return failure;

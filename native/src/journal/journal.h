@@ -175,6 +175,20 @@ class Journal {
   Thread thread_;
   std::atomic<uint64_t> current_file_;  // number of the current journal file, whose header is on disk
 
+  // Ten counters hold tickets. Each says that all records up to it have reached some stage, and none ever falls. Five follow a record
+  // from `submit` to its acknowledgement:
+  //
+  //   durable_ticket_  <=  written_ticket_  <=  collected_ticket_  <=  submitted_ticket_  ==  last_ticket_
+  //   on disk, and         in a written group   moved to `taken_`      in `queue_`            the submitting thread's
+  //   reported             or a synced segment                                                copy, read without the mutex
+  //
+  // Four say when to sync. They may be above or below `durable_ticket_`, and a sync is owed while `sync_ticket_` is above it:
+  //
+  //   awaited_ticket_  <=  requested_ticket_  <=  sync_ticket_  <=  submitted_ticket_,   and   due_ticket_  <=  sync_ticket_
+  //
+  // The tenth, journal_ticket_ <= collected_ticket_, ends the last run for which a direct flush was tried. `collect` asserts this order.
+  friend struct TicketBreaker;  // native/test/assertion_test.cc uses it to test those assertions
+
   // The fields below are used only by the submitting thread.
   uint64_t last_ticket_ = 0;
   size_t log_count_ = 0;
@@ -197,8 +211,8 @@ class Journal {
   uint64_t submitted_ticket_ = 0;
   EventCount arrivals_;  // counts records, flushes and stops; polled and waited for without the mutex
   std::atomic<bool> has_backlog_{false};
-  uint64_t sync_ticket_ = 0;      // all records up to this ticket are to be synced
-  uint64_t requested_ticket_ = 0;  // callers wait for all records up to this ticket
+  uint64_t sync_ticket_ = 0;      // records up to here are to be synced: for a caller, an `async` limit or a stop
+  uint64_t requested_ticket_ = 0;  // a caller waits for the records up to here: a `sync` record or a flush
   uint64_t durable_ticket_ = 0;
   uint64_t durable_payload_bytes_ = 0;
   JournalCounters counters_;
