@@ -347,19 +347,19 @@ export const SETTINGS: readonly Setting[] = [
   {
     key: 'store.directFlushBytes',
     flag: '--direct-flush-bytes <size>',
-    help: 'fixed backlog from which busy partitions are fsynced in their segments and bypass the journal; 0: never. At the default, the measured speed of the disk decides instead (default: 256KiB)',
+    help: 'pending bytes above which writes skip the journal, so that they are written only once; 0: never. With the default value, the node measures the disk and decides by itself (default: 256KiB)',
     ...size(STORE_RANGES.directFlushBytes),
   },
   {
     key: 'store.relaxedDirectFlushBytes',
     flag: '--relaxed-direct-flush-bytes <size>',
-    help: 'the same threshold for writes whose acknowledgement does not wait for fsync (default: 1MiB)',
+    help: 'like --direct-flush-bytes, for topics with flush=async (default: 1MiB)',
     ...size(STORE_RANGES.relaxedDirectFlushBytes),
   },
   {
     key: 'store.directMarkMaxMs',
     flag: '--direct-mark-max-ms <duration>',
-    help: 'longest time before the journal records a direct flush (default: 50ms)',
+    help: 'longest delay before the journal notes writes that have skipped it; until then, a crash recovery cannot tell their corruption from a torn write (default: 50ms)',
     ...duration(STORE_RANGES.directMarkMaxMs),
   },
   {
