@@ -76,7 +76,7 @@ export class OfflineNode {
   }
 
   /** Opens a log, or creates it, without retention or compaction. */
-  async withLog<T>(name: LogName, settings: TopicSettings, work: (log: Log) => Promise<T>): Promise<T> {
+  async withLog<T>(name: LogName, settings: TopicSettings, work: (log: Required<Log>) => Promise<T>): Promise<T> {
     const layout = Object.entries(settings).filter(([key]) => key === 'segmentBytes' || key === 'indexIntervalBytes');
     const options = { ...Object.fromEntries(layout), topicId: name.topicId, replicated: true };
     const log = await this.#store.openLog(name.topic, name.partition, options);

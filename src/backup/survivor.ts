@@ -99,7 +99,7 @@ async function continueFrom(store: Store, { dataDirectory, acceptDataLoss }: Sur
   const reports: SurvivingPartition[] = [];
   for (const partition of partitions) {
     for (const [id, directory] of partition.replicas) members.push({ id, directory });
-    const describe = async (log: Log): Promise<SurvivingPartition> => {
+    const describe = async (log: Required<Log>): Promise<SurvivingPartition> => {
       const { configuration } = configurationsOf(log, NOBODY, log.topic).at(-1)!;
       members.push(...membersOf(configuration));
       return describeLog(log, configuration, partition, node.self);
@@ -144,10 +144,10 @@ async function continueFrom(store: Store, { dataDirectory, acceptDataLoss }: Sur
  * Saves the latest list of uploaded segments (the remote log) found in a tiered log's uncommitted tail. Making this node the only voter
  * commits that tail, so new replicas will apply the same list.
  */
-async function adoptRemote(log: Log): Promise<void> {
+async function adoptRemote(log: Required<Log>): Promise<void> {
   try {
     const remote = scanControls(log, Math.max(log.highWatermark, log.start), log.end).at(-1)?.remote;
-    if (remote !== undefined) await log.saveRemote!(remote);
+    if (remote !== undefined) await log.saveRemote(remote);
   } catch (error) {
     // If the uncommitted tail is corrupted, keep the committed list of uploaded segments.
     if (!(error instanceof VarveError && error.code === 'CORRUPT_LOG')) throw error;

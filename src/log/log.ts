@@ -367,7 +367,8 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
    * @internal
    */
   retentionPoint(): number;
-  // Every log of a store has the next members. They are optional because programs pass their own `Log` to `runMachine`.
+  // The next members are optional because programs pass their own `Log` to `runMachine`. A store's logs are `Required<Log>`, and
+  // Varve's code takes that type wherever it needs one of them.
   /** The log's segments with their times, oldest first. @internal */
   readonly timedSegments?: readonly TimedSegment[];
   /** The time at which ages are judged: now, or earlier while the clock may be ahead. @internal */

@@ -296,7 +296,7 @@ export class Store {
    * Opens the log of a partition, creating it if there is none.
    * @throws VarveError INVALID_TOPIC, INVALID_ARGUMENT, DISK_FULL, DISK_FAILED, CLOSED
    */
-  openLog(topic: string, partition: number, options: OpenLogOptions = {}): Promise<Log & AsyncDisposable> {
+  openLog(topic: string, partition: number, options: OpenLogOptions = {}): Promise<Required<Log> & AsyncDisposable> {
     return this.#registry.open(topic, partition, options);
   }
 

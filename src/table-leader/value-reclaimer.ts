@@ -50,7 +50,7 @@ export interface ReclaimerHost {
   readonly segmentBytes: number;
   /** Whether segments follow the size of the data, up to `segmentBytes`. */
   readonly growsSegments: boolean;
-  readonly log: Pick<Log, 'start' | 'sizeBytes' | 'limitSegments'>;
+  readonly log: Pick<Required<Log>, 'start' | 'sizeBytes' | 'limitSegments'>;
   /** Whether every replica's code knows `PACKED_VERSION`. */
   mayUpgrade(feature: 'packed-tables'): boolean;
   /** Called when reclaiming begins to fail, or fails for another reason. */
@@ -99,7 +99,7 @@ export class ValueReclaimer {
     this.#state = running.machine;
     this.#values = values;
     this.#host = host;
-    if (host.growsSegments) host.log.limitSegments?.(() => this.#segmentBytes);
+    if (host.growsSegments) host.log.limitSegments(() => this.#segmentBytes);
   }
 
   get #isDiskLow(): boolean {

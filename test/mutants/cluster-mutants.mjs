@@ -365,14 +365,14 @@ export const clusterMutants = [
     name: 'deletion-deferred',
     says: 'followers keep deleted records until the next append or the deferred commit',
     file: 'src/cluster/replica/quiescence.ts',
-    changes: [['untoldFollowers(this.#log.controlEnd!)', 'untoldFollowers(0)']],
+    changes: [['untoldFollowers(this.#log.controlEnd)', 'untoldFollowers(0)']],
     killer: { files: ['test/cluster/clock/group-clock.test.ts'], test: 'deletion is not deferred' },
   },
   {
     name: 'control-batches-not-noted',
     says: "Kafka's end offset counts the control batches of a new leader",
     file: 'src/cluster/partition/without-raft-batches.ts',
-    changes: [['raw > log.controlEnd!', 'raw >= log.controlEnd!']],
+    changes: [['raw > log.controlEnd', 'raw >= log.controlEnd']],
     killer: { files: ['test/brokers/kafka/data/sparse-offsets.test.ts'] },
   },
   {

@@ -358,7 +358,7 @@ class TierWorkload implements Workload {
       const leader = this.#replicas().find(({ log, mayRead }) => log.partition === partition && mayRead);
       if (leader?.remote === undefined) return `a leader of ${TOPIC}-${partition}`;
       const { log, remote, name } = leader;
-      const isBehind = log.timedSegments!.some(
+      const isBehind = log.timedSegments.some(
         ({ isActive, base, end }) => !isActive && this.#hasRecords(leader, base, end),
       );
       if (isBehind) return `the upload and local deletion of ${name}`;

@@ -5,6 +5,7 @@ import { PositionState } from '../../controller/position-state.js';
 import type { DiskLocation } from '../../disk/disk-location.js';
 import type { Environment, Timer } from '../../system/environment.js';
 import { supports } from '../../conventions/features.js';
+import type { Log } from '../../log/log.js';
 import type { Store } from '../../store/store.js';
 import { stackOf } from '../../machine/mistakes.js';
 import { RunningMachine } from '../../machine/running-machine.js';
@@ -40,6 +41,7 @@ import type { PeerChannel, PeerLink } from '../wire/peer-link.js';
 import { sweepPositions } from './position-sweep.js';
 import { ProducerIds } from './producer-ids.js';
 import type { Replica } from '../replica/replica.js';
+import type { ReplicaPolicy } from '../replica/replica-host.js';
 import { ReplicaMachineLog } from '../replica/replica-machine-log.js';
 import { Mover } from '../moves/mover.js';
 import { ReplicaGrowth } from '../moves/replica-growth.js';
@@ -285,7 +287,7 @@ export class ControlPlane {
   }
 
   /** @see ReplicaHost.isUnfenced */
-  isUnfenced(log: Replica['log']): boolean {
+  isUnfenced(log: Log): boolean {
     const { wasCurrent, replica, state } = this.controller;
     const isInformed = wasCurrent || isSoleVoter(replica.membership.configuration, this.#parts.self);
     return (isInformed || this.#hasControllerStopped) && log.lastEpoch >= state.fences.epochOf(log);
@@ -459,7 +461,22 @@ export class ControlPlane {
   }
 }
 
+/** The policy of the two partitions that every node opens before it knows the controller's state. They use no optional feature. */
+const INTERNAL_POLICY: ReplicaPolicy = {
+  hidesControlBatches: () => false,
+  commonLevel: () => 0,
+  minInSyncReplicas: () => 1,
+  skipsLostOffsets: () => false,
+  keptEnd: () => undefined,
+  recoveringReplicas: () => 0,
+  owedReplicas: () => 0,
+  allowsUncleanRecovery: () => false,
+  isRestoring: () => false,
+  wasRestored: () => false,
+  migration: () => undefined,
+};
+
 function openInternal({ partitions, options }: ControlPlaneParts, { name, log }: ResolvedTopic): Promise<Replica> {
   const topicId = staticTopicId(options.clusterId, name);
-  return partitions.open({ name, topicId, partition: 0, log, initialVoters: undefined });
+  return partitions.open({ name, topicId, partition: 0, log, initialVoters: undefined, policy: INTERNAL_POLICY });
 }

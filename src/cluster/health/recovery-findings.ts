@@ -75,7 +75,7 @@ function placedVotersOf(
   if (placement === undefined || (placement.term <= log.lastEpoch && placement.offset <= membership.offset))
     return undefined;
   const members = placedMembersOf(placement.replicas);
-  return policy.owedReplicas?.() && placement.term >= state.fences.epochOf(log) ? members.slice(0, 1) : members;
+  return policy.owedReplicas() && placement.term >= state.fences.epochOf(log) ? members.slice(0, 1) : members;
 }
 
 /** Reports the replicas that could be elected, if this node could rule out a fence (control/history-guard.ts). */

@@ -453,7 +453,7 @@ export class LocalPartition implements Partition, FetchSource {
   }
 
   /** The log, if this replica leads. It need not have committed in its term: producer state is complete from the election on. */
-  get #leaderLog(): Log {
+  get #leaderLog(): Required<Log> {
     const { replica } = this;
     if (replica.isLeader) return replica.log;
     throw replica.notLeader();

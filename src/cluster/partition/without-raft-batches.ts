@@ -115,8 +115,8 @@ const known = new WeakMap<Log, { readonly generation: number; readonly ends: Map
 const KNOWN_ENDS = 8;
 
 /** The offset after the last batch below a committed raw offset, ignoring Raft's control batches. */
-function endBelow(log: Log, raw: number): number {
-  if (raw > log.controlEnd! && raw > log.start) return log.hidden.toDense(raw);
+function endBelow(log: Required<Log>, raw: number): number {
+  if (raw > log.controlEnd && raw > log.start) return log.hidden.toDense(raw);
   let cache = known.get(log);
   if (cache?.generation !== log.generation) {
     cache = { generation: log.generation, ends: new Map() };

@@ -11,8 +11,8 @@ type Group = Pick<Replica, 'log' | 'host' | 'isMachine' | 'membership'>;
 
 /** The full voters, which may include this node; undefined unless they are a majority. */
 export function fullVotersOf(replica: Group, except: NodeId = 0): NodeId[] | undefined {
-  const nodes = replica.host.fullNodes?.();
-  if (!nodes?.size || replica.isMachine || isInternalTopic(replica.log.topic)) return undefined;
+  const nodes = replica.host.fullNodes();
+  if (nodes.size === 0 || replica.isMachine || isInternalTopic(replica.log.topic)) return undefined;
   const { voters } = replica.membership.configuration;
   const full = voters.map(({ id }) => id).filter((id) => id !== except && nodes.has(id));
   return full.length >= majority(voters.length) ? full.sort((a, b) => a - b) : undefined;

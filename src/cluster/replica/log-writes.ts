@@ -87,7 +87,7 @@ export class LogWrites {
       return;
     }
     deletion.noteStored(message, from);
-    if (message.tombstonesRemovedTo !== undefined) log.noteTombstonesRemoved!(message.tombstonesRemovedTo);
+    if (message.tombstonesRemovedTo !== undefined) log.noteTombstonesRemoved(message.tombstonesRemovedTo);
   }
 
   #appendControl(
@@ -98,7 +98,7 @@ export class LogWrites {
   ): void {
     const { log, policy } = this.#replica;
     // An earlier step or attempt of the same recovery may have left the gap already.
-    const needsGap = lostFrom !== undefined && log.end < lostFrom + LOSS_GAP && policy.skipsLostOffsets?.() === true;
+    const needsGap = lostFrom !== undefined && log.end < lostFrom + LOSS_GAP && policy.skipsLostOffsets();
     log.appendControl(kind, value, epoch, policy.hidesControlBatches(), undefined, needsGap);
   }
 }

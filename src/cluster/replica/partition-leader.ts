@@ -74,7 +74,7 @@ interface Waiter<T = void> {
 
 export class PartitionLeader {
   readonly #replica: LeadingReplica;
-  readonly #log: Log;
+  readonly #log: Required<Log>;
   readonly #parts: PartitionLeaderParts;
   readonly #produces: WaitingProduces;
   /** Reads that wait for a majority to confirm the leadership (Raft dissertation §6.4), by id. */
@@ -149,7 +149,7 @@ export class PartitionLeader {
     this.#refuseWhileRestoring();
     this.#refuseIfFollowersAreFull();
     // Enforce the level 4 batch size limit, since this node's configuration may raise it before its peers are upgraded.
-    if (end - start > MAX_LEVEL_4_BATCH_BYTES && !supports(this.#replica.policy.commonLevel?.() ?? 0, 'large-batches'))
+    if (end - start > MAX_LEVEL_4_BATCH_BYTES && !supports(this.#replica.policy.commonLevel(), 'large-batches'))
       checkSizes(body, start, end, MAX_LEVEL_4_BATCH_BYTES);
     try {
       this.#append(request, part, (term) => this.#log.appendProduced(body, start, end, term, expectedOffset));
@@ -197,14 +197,14 @@ export class PartitionLeader {
   /** A copy may last for months, so its producers fail at once. During a switch they retry instead. */
   #refuseWhileCopying(): void {
     const { policy, name } = this.#replica;
-    if (policy.migration?.() === COPYING)
+    if (policy.migration() === COPYING)
       throw new VarveError('INVALID_ARGUMENT', `${name} is a read-only copy until "varve migrate switch"`);
   }
 
   /** The error is retriable, since this node may learn a moment later that the restore has ended. */
   #refuseWhileRestoring(): void {
     const { policy, name } = this.#replica;
-    if (policy.isRestoring?.())
+    if (policy.isRestoring())
       throw new VarveError('NOT_LEADER', `${name} takes no records until its restore has ended`);
   }
 
@@ -391,8 +391,8 @@ export class PartitionLeader {
       const isSure = this.#parts.reports.mayCleanUp();
       const next = (Math.floor(now / RETENTION_CHECK_MS) + 1) * RETENTION_CHECK_MS;
       this.#nextRetentionCheck = isSure ? next : now + SETTINGS_CHECK_MS;
-      const mayExpire = isSure && replica.policy.migration?.() === undefined;
-      if (mayExpire && replica.policy.wasRestored?.()) this.#dateByRecords();
+      const mayExpire = isSure && replica.policy.migration() === undefined;
+      if (mayExpire && replica.policy.wasRestored()) this.#dateByRecords();
       // Check the retention point before calling `guard`, which would wake a quiesced group.
       if (mayExpire && this.#parts.deletion.retentionPoint() > this.#log.start)
         this.#parts.core.guard(() => this.#enforceRetention());
@@ -524,7 +524,7 @@ export class PartitionLeader {
   /** Runs in the background. The next retention check uses what it has found. */
   #dateByRecords(): void {
     this.#dating ??= this.#log
-      .dateByRecords?.(this.#log.options.retentionMs)
+      .dateByRecords(this.#log.options.retentionMs)
       .catch((error: unknown) => this.#parts.reports.warn('retention-failed', error))
       .finally(() => {
         this.#dating = undefined;

@@ -24,15 +24,8 @@ export interface OpenPartition {
   readonly log: OpenLogOptions;
   /** The partition's initial voters; undefined to use the cluster's initial voters, once those are known. */
   readonly initialVoters: readonly Member[] | undefined;
-  /** The replica's policy. Default: that of a topic without settings. */
-  readonly policy?: ReplicaPolicy;
+  readonly policy: ReplicaPolicy;
 }
-
-const DEFAULT_POLICY: ReplicaPolicy = {
-  hidesControlBatches: () => false,
-  minInSyncReplicas: () => 1,
-  allowsUncleanRecovery: () => false,
-};
 
 export class Partitions {
   readonly replicas: Replica[] = [];
@@ -52,7 +45,7 @@ export class Partitions {
     partition,
     log: options,
     initialVoters,
-    policy = DEFAULT_POLICY,
+    policy,
   }: OpenPartition): Promise<Replica> {
     const { store, host } = this.#parts;
     // The controller's log must work on a full disk, since it records topic deletions.

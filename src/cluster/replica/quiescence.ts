@@ -10,10 +10,10 @@ export class Quiescence {
   followerReadsUntil = Number.NEGATIVE_INFINITY;
   /** Ticks since `followerReadsUntil` was set. The replica keeps ticking until the Raft core picks that up at its next heartbeat. */
   ticksSinceFollowerReads = Number.POSITIVE_INFINITY;
-  readonly #log: Pick<Log, 'controlEnd'>;
+  readonly #log: Pick<Required<Log>, 'controlEnd'>;
   readonly #core: CoreAccess;
 
-  constructor(log: Pick<Log, 'controlEnd'>, core: CoreAccess) {
+  constructor(log: Pick<Required<Log>, 'controlEnd'>, core: CoreAccess) {
     this.#log = log;
     this.#core = core;
   }
@@ -25,7 +25,7 @@ export class Quiescence {
 
   /** The commit of a control batch is not deferred, since followers act on it: a deletion frees their disks. */
   untoldFollowers(): readonly Member[] | undefined {
-    return this.#core.current().untoldFollowers(this.#log.controlEnd!);
+    return this.#core.current().untoldFollowers(this.#log.controlEnd);
   }
 
   announceCommit(): void {

@@ -32,7 +32,7 @@ interface WaitingDelete {
 }
 
 export class ReplicaDeletion {
-  readonly #log: Log;
+  readonly #log: Required<Log>;
   readonly #name: string;
   readonly #onDeleted: () => void;
   readonly #onFailure: (error: unknown) => void;
@@ -47,7 +47,7 @@ export class ReplicaDeletion {
   #decoded: { readonly text: string; readonly remote: RemoteLog } | undefined;
 
   /** @param onFailure called if a committed deletion fails locally */
-  constructor(log: Log, name: string, onDeleted: () => void, onFailure: (error: unknown) => void) {
+  constructor(log: Required<Log>, name: string, onDeleted: () => void, onFailure: (error: unknown) => void) {
     this.#log = log;
     this.#name = name;
     this.#onDeleted = onDeleted;
@@ -113,7 +113,7 @@ export class ReplicaDeletion {
   /** For the node's log: what retention deletes below `to`, and the figures that it has compared. */
   describeRetention(to: number): Readonly<Record<string, number>> {
     const { start, sizeBytes, timedSegments, agesAt, options } = this.#log;
-    const segments = timedSegments!.filter(({ end }) => end <= to);
+    const segments = timedSegments.filter(({ end }) => end <= to);
     const bytes = segments.reduce((sum, { length }) => sum + length, 0);
     const newest = segments.reduce((time, each) => (each.length > 0 ? Math.max(time, writtenAt(each)) : time), 0);
     const { retentionMs, retentionBytes } = options;
@@ -195,7 +195,7 @@ export class ReplicaDeletion {
       this.#committedStart = Math.max(this.#committedStart, offset);
       // Do not save an outdated remote log: older batches are applied again after a restart or a repair.
       const isNews = remote !== log.remote && start > (this.#storedRemote?.at ?? -1);
-      const saved = isNews ? log.saveRemote!(remote) : undefined;
+      const saved = isNews ? log.saveRemote(remote) : undefined;
       const done = log.deleteBefore(offset);
       this.#running = Promise.all([this.#running, saved, done]).then(this.#onDeleted, this.#onFailure);
     }

@@ -7,28 +7,28 @@ import type { Member, Message, NodeId, RaftOptions, Sender } from '../../raft/ty
 import type { Replica } from './replica.js';
 import type { ReplicationBudget } from './replication-budget.js';
 
-/** The topic's settings, read each time a replica needs them. */
+/** The topic's settings, read each time a replica needs them. Each is required, since a missing one could allow what it must forbid. */
 export interface ReplicaPolicy {
   /** Whether the topic has dense offsets, and every node that could lead it supports them. */
   hidesControlBatches(): boolean;
-  /** The feature level that every node supports. Without it, no feature may be used. */
-  commonLevel?(): number;
+  /** The feature level that every node supports. */
+  commonLevel(): number;
   minInSyncReplicas(): number;
-  /** Whether an accepted loss leaves a gap in the offsets (record/loss-gap.ts). Default: false. */
-  skipsLostOffsets?(): boolean;
+  /** Whether an accepted loss leaves a gap in the offsets (record/loss-gap.ts). */
+  skipsLostOffsets(): boolean;
   /** The end of the kept log, while a recovery with an accepted loss is unconfirmed. */
-  keptEnd?(): number | undefined;
+  keptEnd(): number | undefined;
   /** @see Moves.recoveringReplicasOf */
-  recoveringReplicas?(): number;
+  recoveringReplicas(): number;
   /** The same after a direct takeover, whose writes wait for those replicas; otherwise 0. */
-  owedReplicas?(): number;
+  owedReplicas(): number;
   allowsUncleanRecovery(): boolean;
-  /** Whether the topic is being restored, so that nothing else may take its offsets. Default: false. */
-  isRestoring?(): boolean;
+  /** Whether the topic is being restored, so that nothing else may take its offsets. */
+  isRestoring(): boolean;
   /** Whether a restore or a migration has filled the topic, whose records may thus be older than their segments. */
-  wasRestored?(): boolean;
+  wasRestored(): boolean;
   /** The topic's property MIGRATION. While it is set, retention deletes nothing and tombstones stay. */
-  migration?(): string | undefined;
+  migration(): string | undefined;
 }
 
 export interface ReplicaHost {
@@ -46,7 +46,7 @@ export interface ReplicaHost {
   /** Whether this peer could serve clients as a leader. */
   canServe(peer: NodeId): boolean;
   /** The nodes whose disks are full, by their latest reports. */
-  fullNodes?(): ReadonlySet<NodeId>;
+  fullNodes(): ReadonlySet<NodeId>;
   budgetOf(peer: NodeId): ReplicationBudget;
   /** @see NodeOptions.uncleanRecovery */
   readonly uncleanRecovery: 'never' | 'longest-log';
@@ -73,13 +73,13 @@ export interface ReplicaHost {
   /** Whether the log has the topic's current settings. After a restart, the node may not know them yet. */
   hasItsSettings(replica: Replica): boolean;
   /** Whether this node knows that no recovery from a survivor has given the log up. */
-  isUnfenced(log: Replica['log']): boolean;
+  isUnfenced(log: Log): boolean;
   /** Whether retention and compaction may act on the log's settings: they are current, and not this node's alone. */
   mayCleanUp(replica: Replica): boolean;
   onLeadership(replica: Replica): void;
   onMembership(replica: Replica): void;
   /** Called when the log of a state machine has committed more. */
-  onCommands?(replica: Replica): void;
+  onCommands(replica: Replica): void;
   /** Called when the in-sync replicas of a partition that this node leads have changed. */
   onInSync(replica: Replica): void;
   /** Called when corruption in the replica's log is suspected, found or repaired. */

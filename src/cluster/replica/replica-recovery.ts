@@ -66,7 +66,7 @@ export class ReplicaRecovery {
 
   /** Whether a direct takeover has left so few voters that a commit would rest on fewer copies than before. */
   get awaitsCopies(): boolean {
-    const owed = this.#replica.policy.owedReplicas?.() ?? 0;
+    const owed = this.#replica.policy.owedReplicas();
     if (owed === 0) return false;
     const { voters, isProvisional } = this.#replica.membership.configuration;
     return !isProvisional && !commitsAsSafely(voters.length, owed);
@@ -140,7 +140,7 @@ export class ReplicaRecovery {
    * term, so that every receiver has it before anything commits.
    */
   lossOfElection({ unclean }: Ready): number | undefined {
-    if (this.#parts.core.current().term === this.#provisionalTerm) return this.#replica.policy.keptEnd?.();
+    if (this.#parts.core.current().term === this.#provisionalTerm) return this.#replica.policy.keptEnd();
     return unclean?.isAlone === false ? unclean.end : undefined;
   }
 

@@ -65,7 +65,7 @@ const FULL_DISK_PAUSE_TICKS = 20;
 const DAMAGE_PAUSE_TICKS = 1;
 
 export class Replica {
-  readonly log: Log;
+  readonly log: Required<Log>;
   readonly name: string;
   readonly host: ReplicaHost;
   readonly policy: ReplicaPolicy;
@@ -117,7 +117,7 @@ export class Replica {
    * Undefined to use the cluster's initial voters
    */
   constructor(
-    log: Log,
+    log: Required<Log>,
     host: ReplicaHost,
     initialVoters: readonly Member[] | undefined,
     policy: ReplicaPolicy,
@@ -178,11 +178,11 @@ export class Replica {
       now: host.now,
     });
     this.#raft = this.#createCore();
-    log.mayRemoveMarkers = () => supports(policy.commonLevel?.() ?? 0, 'marker-compaction');
+    log.mayRemoveMarkers = () => supports(policy.commonLevel(), 'marker-compaction');
     log.compactionLimits = {
       mayCleanUp: () => host.mayCleanUp(this),
       keepsTombstonesFrom: () => {
-        if (policy.migration?.() !== undefined) return 0;
+        if (policy.migration() !== undefined) return 0;
         // Without this, a follower that copies the log for longer than `deleteRetentionMs` would be reset again and again.
         const connected = this.#raft.peers().filter((peer) => host.isConnected(peer));
         return Math.min(...connected.map(({ written }) => written));
@@ -453,7 +453,7 @@ export class Replica {
     const wanted = this.isMachine ? 1 : this.policy.minInSyncReplicas();
     if (wanted === 1) return 1;
     const { length } = this.membership.configuration.voters;
-    return wanted <= length ? wanted : Math.min(wanted, Math.max(length, this.policy.recoveringReplicas?.() ?? 0));
+    return wanted <= length ? wanted : Math.min(wanted, Math.max(length, this.policy.recoveringReplicas()));
   }
 
   /** Whether the replica has stopped because the leader's log lacks records that were committed here. */
@@ -642,7 +642,7 @@ export class Replica {
     this.#deletion.apply(to);
     log.advanceHighWatermark(to);
     this.#highWatermark = to;
-    if (this.isMachine) this.host.onCommands?.(this);
+    if (this.isMachine) this.host.onCommands(this);
     if (this.#role === 'leader') {
       this.#leading.completeCommitted(to);
       this.#deletion.complete(to);

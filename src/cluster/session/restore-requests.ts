@@ -34,7 +34,7 @@ export async function restoreLog(
   if (log.topicId !== topicId || !replica.mayRead) throw replica.notLeader();
   let batches = body;
   const { term } = replica;
-  if (migration !== undefined && (informedTerms.get(replica) !== term || policy.migration?.() !== migration)) {
+  if (migration !== undefined && (informedTerms.get(replica) !== term || policy.migration() !== migration)) {
     // The frame's memory is reused after this turn.
     batches = Buffer.from(body);
     await host.controller.query(() => {});
@@ -43,7 +43,7 @@ export async function restoreLog(
   }
   const { state } = host.controller;
   requireMigration(state, topic, migration);
-  if (!supports(state.begunLevel, 'topic-restores') || !policy.isRestoring?.() || !policy.hidesControlBatches())
+  if (!supports(state.begunLevel, 'topic-restores') || !policy.isRestoring() || !policy.hidesControlBatches())
     throw new VarveError('INVALID_ARGUMENT', `${name} is not being restored`);
   validateStored(batches, 0, batches.length);
   const isNext = batches.length > 0 && baseOffsetAt(batches, 0) === log.hidden.toDense(log.end);
@@ -75,7 +75,7 @@ export function requireMigration(state: ControllerState, topic: string, migratio
 /** Whether more than a segment could be uploaded. The restore then waits, or it would fill the disks. */
 function isUploadBehind({ log, remote }: Replica): boolean {
   const from = remote === undefined ? log.start : endOf(remote);
-  const waiting = log.timedSegments!.filter(
+  const waiting = log.timedSegments.filter(
     ({ isActive, end }) => !isActive && end > from && end <= log.lastStableOffset,
   );
   return waiting.length > 1 && waiting.reduce((sum, { length }) => sum + length, 0) > log.options.segmentBytes;

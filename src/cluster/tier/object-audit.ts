@@ -248,7 +248,7 @@ export class ObjectAudit {
   async #collect(owner: string, { expired, orphans, oldNotes, start, logEnd }: Garbage): Promise<void> {
     const { replica, remote, host, number: term } = this.#term;
     // Until a recovery has its replicas again, the next one may continue from a former replica.
-    if (replica.policy.recoveringReplicas?.()) return;
+    if (replica.policy.recoveringReplicas()) return;
     if (!replica.haveAllReached(logEnd, 'durable')) {
       // Append an unchanged version: with a relaxed flush mode, followers report durable offsets only when they acknowledge a batch.
       if (replica.haveAllReached(replica.log.end, 'written')) await this.#term.propose((latest) => latest!);

@@ -80,7 +80,7 @@ export class TierLeader {
   get backlog(): readonly TimedSegment[] {
     const { log, remote } = this.#replica;
     const from = remote === undefined ? log.start : endOf(remote);
-    const segments = log.timedSegments!.filter(({ isActive, end }) => !isActive && end > from);
+    const segments = log.timedSegments.filter(({ isActive, end }) => !isActive && end > from);
     return segments.at(-1)?.end === this.#emptyTo ? [] : segments;
   }
 
@@ -202,7 +202,7 @@ export class TierLeader {
 
   get #isImported(): boolean {
     const { policy } = this.#replica;
-    return policy.isRestoring?.() === true || policy.wasRestored?.() === true;
+    return policy.isRestoring() || policy.wasRestored();
   }
 
   /** Applies local retention: moves the local log start of all replicas, but only past records that were just seen in the store. */
@@ -211,11 +211,11 @@ export class TierLeader {
     const { now, testClock } = this.#cache.store.environment;
     // A segment that cannot be read keeps the date that it has.
     if (this.#isImported)
-      await log.dateByRecords!(localRetentionMs).catch((error) => isBug(error) && Promise.reject(error));
+      await log.dateByRecords(localRetentionMs).catch((error) => isBug(error) && Promise.reject(error));
     const options = { ...log.options, retentionMs: localRetentionMs, retentionBytes: localRetentionBytes };
     const uploaded = { start: log.start, highWatermark: endOf(this.#term.remote) };
-    const point = retentionPoint(log.timedSegments!, options, uploaded, now(), undefined, testClock?.advancedMs);
-    const bytes = log.timedSegments!.reduce((sum, { end, length }) => sum + (end <= point ? length : 0), 0);
+    const point = retentionPoint(log.timedSegments, options, uploaded, now(), undefined, testClock?.advancedMs);
+    const bytes = log.timedSegments.reduce((sum, { end, length }) => sum + (end <= point ? length : 0), 0);
     if (point <= this.#replica.start || bytes < log.producerState.minBytesToOffload) return;
     const from = this.#replica.start;
     const inventory = await inventoryOf(this.#cache.store, log, this.#term.remote.objects, from, point);
@@ -262,14 +262,14 @@ export class TierLeader {
     if (now !== undefined && this.#term.remote.objects.some(({ writtenAt }) => writtenAt > now + CLOCK_TOLERANCE_MS))
       await this.#term.propose((latest) => redate(latest!, now));
     const remote = this.#term.remote;
-    const isCopy = this.#replica.policy.migration?.() !== undefined;
+    const isCopy = this.#replica.policy.migration() !== undefined;
     const { retentionMs, retentionBytes } = isCopy ? { retentionMs: -1, retentionBytes: -1 } : log.options;
     const isDue = (retentionMs >= 0 || retentionBytes >= 0) && this.#now >= this.#retention.dueAt;
     if (remote.start >= log.start || (!isDue && remote.start === this.#retention.start)) return;
     if (!this.#replica.host.mayCleanUp(this.#replica)) return;
-    const localOnly = log.timedSegments!.filter(({ base }) => base >= endOf(remote));
+    const localOnly = log.timedSegments.filter(({ base }) => base >= endOf(remote));
     const endPlace = localOnly.reduce((sum, { length }) => sum + length, endPlaceOf(remote.objects));
-    const time = log.agesAt!;
+    const time = log.agesAt;
     const isKept = (object: RemoteObject): boolean =>
       (retentionMs < 0 || time - dateOf(remote, object) <= retentionMs) &&
       (retentionBytes < 0 || endPlace - object.place - object.bytes < retentionBytes);

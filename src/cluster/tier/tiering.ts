@@ -214,7 +214,7 @@ export class Tiering implements TierHost {
   /** Only rolled segments are uploaded and deleted, so every replica rolls a quiet partition's once it is past local retention. */
   #roll({ log, host, stopped }: Replica, localRetentionMs: number): void {
     try {
-      if (stopped === undefined) log.rollIfOlder!(localRetentionMs, MIN_ROLL_MS);
+      if (stopped === undefined) log.rollIfOlder(localRetentionMs, MIN_ROLL_MS);
     } catch (error) {
       if (error instanceof VarveError && error.code === 'DISK_FAILED') host.onDiskFailed(error);
       else host.onFatal(error);

@@ -97,7 +97,7 @@ export interface PartitionLogParts {
   readonly remove: () => Promise<void>;
 }
 
-export class PartitionLog implements Log, CommitTarget {
+export class PartitionLog implements Required<Log>, CommitTarget {
   readonly topic: string;
   readonly partition: number;
   readonly topicId: string;
