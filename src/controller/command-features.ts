@@ -3,16 +3,19 @@ import { FEATURES, type Feature } from '../conventions/features.js';
 import { isLongTopic, TABLE_MACHINE } from '../conventions/topic-name.js';
 import type { ControllerCommand } from './commands.js';
 
-/** The levels that begin by themselves, once every node supports them. Lower ones begin when a command first needs them. */
+/**
+ * The feature levels that the controller enables by itself, once every node supports them. Lower ones are enabled when a command first
+ * needs them.
+ */
 const AUTOMATIC_LEVELS = [5, 6, 7, 8, 9, 10, 11] as const;
 type AutomaticLevel = (typeof AUTOMATIC_LEVELS)[number];
 
-/** Begins a feature level and those below it. Level 7 gives the cluster its identity. */
+/** A command that enables a feature level and those below it. That of level 7 also gives the cluster its identity. */
 export type LevelCommand =
   | { readonly type: `begin-level-${Exclude<AutomaticLevel, 7>}` }
   | { readonly type: 'begin-level-7'; readonly identity: string };
 
-/** How a snapshot says which levels have begun. */
+/** The fields in which a snapshot of the controller records the enabled feature levels. */
 export type BegunLevels = { readonly [Level in AutomaticLevel as `hasBegunLevel${Level}`]?: boolean };
 
 /** Commands that are not listed need 'dynamic-topics'. */
@@ -80,7 +83,8 @@ export function levelOf(command: ControllerCommand): number {
 /** The commands that take a cluster from the level that has begun to the one that all nodes support, in order. */
 export function levelCommands(begunLevel: number, commonLevel: number, identity: string): LevelCommand[] {
   const due = AUTOMATIC_LEVELS.filter((level) => level > begunLevel && level <= commonLevel);
-  // Levels 6 and 7 begin the earlier ones too, in every release. Releases 0.4.0 and 0.5.0 need a command for each later level.
+  // In every release, the commands for levels 6 and 7 also enable the levels below, which therefore get none. Each level after 7 gets its
+  // own command, since releases 0.4.0 and 0.5.0 need that.
   return due
     .filter((level) => level >= Math.min(commonLevel, 7))
     .map((level) => (level === 7 ? { type: 'begin-level-7', identity } : { type: `begin-level-${level}` }));

@@ -117,7 +117,9 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     this.version = level;
   }
 
-  /** The highest feature level that has begun, since every node supported it; 0 below level 5, the first that begins by itself. */
+  /**
+   * The highest feature level that is enabled, which every node supported at that time. It is 0 until level 5, the first that is recorded.
+   */
   get begunLevel(): number {
     return this.#begunLevel;
   }
@@ -183,7 +185,10 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     return this.#placements.of(topicId, partition);
   }
 
-  /** Whether the node, while it has no replicas, is to get none unasked. Below feature level 11, any node but a new one may be drained. */
+  /**
+   * Whether an empty node must not be given replicas automatically, because it was drained. Below feature level 11, drains are not
+   * recorded, so that holds for every node that is not new.
+   */
   staysEmpty(node: number): boolean {
     const { drained, newcomers } = this.#moves;
     return !newcomers.has(node) && (drained.has(node) || !supports(this.#begunLevel, 'recorded-drains'));
@@ -406,7 +411,10 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     return null;
   }
 
-  /** Earlier levels kept no record, so an empty node counts as drained if it had replicas once, or was added and is due no share. */
+  /**
+   * Records the drains that happened before feature level 11, which kept no record of them. An empty node counts as drained if it once had
+   * replicas, or if it was added later and is no longer waiting for its share of them.
+   */
   #adoptDrains(): void {
     const initial = new Set(
       [...this.#topics.values()].flatMap(({ partitions }) => partitions.flat().map(([id]) => id)),
@@ -502,12 +510,13 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     return this.#moves.apply(command);
   }
 
-  /** Remembers an operator's voters, if the cluster would otherwise change them again. */
+  /** Records that an operator has chosen a partition's voters, if self-healing would otherwise move them again. */
   #noteChoice({ topicId, partition, from }: ControllerCommand & { type: 'reassign' }, to: readonly number[]): void {
     const place = { topicId, partition };
     const domains = this.#domains;
     const declined = [...new Set(domains.improvements(to).map((improvement) => improvement.to))];
-    // A balance or a replacement may leave a partition as crowded as it found it, which is nobody's choice.
+    // Balancing or replacing a node also sends reassignments. One that leaves the replicas as badly spread as they were is not a
+    // deliberate choice.
     const isAsBefore = to.length === from.length && !checkReplicaSet(from, to, { domains, links: () => true });
     const isDeliberate = declined.length > 0 && (!isAsBefore || this.#moves.isChosen(place, from));
     if (!this.#names.has(topicId)) this.#moves.choose({ ...place, to, declined: [] });

@@ -65,7 +65,10 @@ export interface HealingMove extends Place {
 
 type Target = Place & Pick<Move, 'to'>;
 
-/** An operator's choice of voters. It lapses once all the nodes that would have spread them better are removed, as after a drain. */
+/**
+ * Voters that an operator has chosen, although the nodes in `declined` would have spread them better. Self-healing respects the choice
+ * until all of those nodes have been removed from the cluster.
+ */
 interface Choice extends Target {
   readonly declined: readonly number[];
 }
@@ -84,7 +87,10 @@ export type MoveCommand =
   | (HealingMove & { readonly type: 'start-healing' })
   | (HealingMove & { readonly type: 'end-healing' })
   | { readonly type: 'pause-healing'; readonly isPaused: boolean }
-  /** The node has its share of the replicas if `isServed` is set. Otherwise it is being drained: the clients of every release send this. */
+  /**
+   * A new node stops waiting for its share of the replicas. With `isServed`, it has got them. Without, it is being drained, which is how
+   * the clients of every release announce a drain.
+   */
   | { readonly type: 'end-share'; readonly node: number; readonly isServed?: true };
 
 export interface MovesSnapshot {
@@ -106,7 +112,7 @@ export class Moves {
   readonly drained: Set<number>;
   readonly #requests: Map<string, Move>;
   readonly #healing: Map<string, Move>;
-  /** The voters that an operator has last asked for, where the cluster would change them by itself. */
+  /** The voters that an operator has last asked for, for each partition whose voters self-healing would otherwise change. */
   readonly #chosen: Map<string, Choice>;
 
   constructor({ reassignments = [], healing, chosen = [], drained }: MovesSnapshot = {}) {

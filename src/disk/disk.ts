@@ -74,9 +74,9 @@ export interface Disk {
   /** Set by the disk's owner. Called when a disk or segment operation runs out of descriptors or address space. */
   onShortage?: ((shortage: Exclude<Shortage, 'space'>) => void) | undefined;
   /**
-   * Set by the disk's owner, which may repeat a call that finds no space. It gets each system call that creates, writes or renames a
-   * file, except those of segments and the journal.
-   * @param callNow an alternative that takes the space before it returns
+   * A hook of the store's space allocator, which repeats a call that finds the disk full after freeing reserved space for it. It wraps
+   * each system call that creates, writes or renames a file, except those of segments and the journal.
+   * @param callNow a synchronous form of the call, which leaves other programs less time to take the freed space
    */
   lender?: (<T>(call: () => Promise<T>, bytes: number, callNow?: () => T | Promise<T>) => Promise<T>) | undefined;
   /** Makes a directory and its missing parents, and syncs each parent. */
@@ -367,7 +367,7 @@ export interface Journal {
    */
   trim(): void;
   /**
-   * Gives up the recycled files beyond `keptSpares`, but never the one that the next file is made of.
+   * Removes the recycled journal files beyond `keptSpares` from the journal's list. The one that becomes the next file is always kept.
    * @returns their names; the caller must delete them
    */
   takeSpares(keptSpares: number): string[];

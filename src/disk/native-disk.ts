@@ -461,7 +461,7 @@ class DirectoryDisk implements Disk {
   }
 
   #lent<T>(call: () => Promise<T>, bytes: number, callNow?: () => T | Promise<T>): Promise<T> {
-    // A trace would miss the synchronous call.
+    // While file calls are traced, only the asynchronous call is used, since the trace would miss the synchronous one.
     return this.lender === undefined ? call() : this.lender(call, bytes, this.#isTraced ? undefined : callNow);
   }
 

@@ -26,17 +26,18 @@ import { MIB, type SpaceBounds } from './space-plan.js';
 import type { ResolvedRuntime } from './store-opening.js';
 
 /**
- * What a write may take on a full disk, in this order, after the files that the store holds without needing them. The surplus is what a
- * past burst or an earlier run has left in the reserve beyond its size.
+ * The parts of the reserved space that each kind of write may take on a full disk, in this order. Spare journal files and preallocated
+ * segment space are freed before any of them. The surplus is what the reserve holds beyond its planned size, after a burst or an earlier
+ * run.
  */
 const STEPS: Readonly<Record<SpaceClaim | 'journal', readonly Part[]>> = {
-  // Records only add data.
+  // Ordinary records only add data, so they get nothing that deletions may need.
   records: ['surplus'],
-  // The owner of a queue or table adds data until it hears of the shortage, and that must not use the headroom up.
+  // A queue or table goes on adding data until it learns that the disk is full. Those appends must not use up the headroom.
   unwarned: ['surplus', 'an eighth of the headroom'],
-  // From then on, its appends acknowledge, delete and move old data.
+  // Once a queue or table knows that the disk is full, its appends only acknowledge, delete and move old data.
   shrinking: ['surplus', 'headroom', 'reserve'],
-  // A checkpoint that frees nothing can wait. So can a long run of records with a control batch in it.
+  // A checkpoint that frees no space can wait, and so can a follower's long run of records with a control batch in it.
   upkeep: ['surplus', 'reserve', 'half of the headroom'],
   // An opening, an election, a deletion, a checkpoint that deletes files and a close all lead to free space.
   freeing: ['surplus', 'reserve', 'headroom', 'last part'],
@@ -46,11 +47,17 @@ const STEPS: Readonly<Record<SpaceClaim | 'journal', readonly Part[]>> = {
 
 type Part = 'surplus' | 'reserve' | 'last part' | 'an eighth of the headroom' | 'half of the headroom' | 'headroom';
 
-/** The last part of the reserve. XFS wants about 200 KiB free to create or rename a file, and seldom uses any. */
+/**
+ * The end of the reserve, which only the journal and writes that lead to free space may take. XFS wants about 200 KiB free to create or
+ * rename a file, although it seldom uses any.
+ */
 const LAST_PART_BYTES = MIB / 2;
-/** What a slice has beyond the bytes of its write: a page, and a block for the file's metadata. It doubles with each attempt. */
+/**
+ * The bytes that are freed for a failed write beyond its own length: a page, and a block for the file's metadata. They double with each
+ * attempt.
+ */
 const SLACK_BYTES = 8 * 1024;
-/** The journal's slices grow faster, since it gets only one for each review. */
+/** Like `SLACK_BYTES`, for a stalled journal. It is larger and grows faster, since the journal gets only one attempt in each `review`. */
 const JOURNAL_SLACK_BYTES = 64 * 1024;
 const REVIEW_MS = 500;
 /** Enough free space for any append, since a segment allocates no more than this when space is short. */
@@ -65,14 +72,14 @@ export interface SpaceUser {
   releaseUnused(): boolean;
   /** Called when an append or the journal has found no space. */
   onLack(): void;
-  /** Called while the store does not wait, if the allocator cannot end this shortage. */
+  /** Called while the store opens or closes, if the allocator cannot end this shortage. The store then fails instead of waiting. */
   giveUp(shortage: Shortage): void;
   fail(error: unknown): Error;
 }
 
 export class DiskSpace implements LogSpace {
   readonly headroom: Headroom;
-  /** The claim of the store's asynchronous file calls. */
+  /** What the store's asynchronous file calls are for at present, which decides how much reserved space they may take. */
   fileClaim: SpaceClaim = 'freeing';
   readonly #runtime: ResolvedRuntime;
   readonly #bounds: SpaceBounds;
@@ -81,16 +88,22 @@ export class DiskSpace implements LogSpace {
   #wholeBytes: number;
   /** The most that `admit` has asked of the reserve since the last `trim`. */
   #peakBytes = 0;
-  /** The calls that have a slice and have not ended, and what each file held before the first of them. */
+  /**
+   * The number of running calls for which reserved space was freed, and the sizes of the reserve and the headroom before the first of
+   * them.
+   */
   #loans = { count: 0, reserveBytes: 0, headroomBytes: 0 };
   #journalSpace: JournalSpace = 'enough';
-  /** The slices that the journal was given since it stalled. */
+  /** How often reserved space was freed for the journal since it stalled. */
   #journalSlices = 0;
-  /** False while the store opens or closes. */
+  /** Whether the store waits for space when the disk is full. False while it opens or closes. */
   #waits = false;
-  /** Why the reserve is not whole. */
+  /** The resource whose lack has kept the reserve from growing back to its planned size. */
   #reserveLacks: Shortage = 'space';
-  /** Set once an append has found no space: the free bytes since then, or 0 until they are measured. */
+  /**
+   * Set once an append has found the disk full: the free bytes as last measured since, or 0 until they are. More free bytes end the
+   * shortage.
+   */
   #lackedAt: number | undefined;
   /** A lack of file descriptors or address space. It counts as over after a whole interval without another. */
   #passing: { readonly shortage: Shortage; isRecent: boolean } | undefined;
@@ -122,7 +135,7 @@ export class DiskSpace implements LogSpace {
     const reserve = this.#reserve;
     this.#waits = true;
     const { freeBytes } = await this.#runtime.disk.freeSpace();
-    // A disk that is short of space keeps the surplus for now, since the opening of the logs is still to come.
+    // On a nearly full disk, the reserve keeps what it has beyond its planned size, since opening the logs may need it.
     if (this.#bounds.isReserveGiven || freeBytes >= reserve.bytes) this.trim();
     await this.review();
     // This syncs the file, and allocates the holes that a copied data directory may have in it.
@@ -133,7 +146,7 @@ export class DiskSpace implements LogSpace {
     return this.#wholeBytes;
   }
 
-  /** What is lacking, while appends are refused or since the last one that needed space has failed to get it. */
+  /** The resource that is lacking while appends are refused, or since an append has failed to get it; otherwise undefined. */
   get shortage(): Shortage | undefined {
     if (this.#reserve.bytes < this.#wholeBytes) return this.#reserveLacks;
     if (this.#isJournalShort || this.#lackedAt !== undefined) return 'space';
@@ -145,7 +158,10 @@ export class DiskSpace implements LogSpace {
     return this.#reserve.bytes < this.#wholeBytes || this.#isJournalShort;
   }
 
-  /** A reserve of a given size may be too small for the journal's next file, which must then fit beside it. */
+  /**
+   * Whether the journal lacks space for its next file. Before it stalls, that matters only if `reserveBytes` was given, since such a
+   * reserve may be too small to pay for the file.
+   */
   get #isJournalShort(): boolean {
     return this.#journalSpace === 'waiting' || (this.#journalSpace === 'lacking' && this.#bounds.isReserveGiven);
   }
@@ -155,7 +171,8 @@ export class DiskSpace implements LogSpace {
     const isCovered = !this.isSpent && this.#cover(bytes);
     if (claim === 'records' && this.headroom.isInUse) return this.#refusal('what is left is kept for emptying queues');
     if (isCovered) return undefined;
-    // The headroom stands in for the reserve. A deletion is always tried, since the journal's current file may have room for it.
+    // A queue's or table's append is accepted without reserve if the headroom can pay for it. A deletion is always accepted, since the
+    // journal's current file may still have room for it.
     if (claim === 'freeing' || (claim !== 'records' && this.#release(claim, bytes, bytes, 'count') > 0))
       return undefined;
     if (this.#reserve.bytes < this.#wholeBytes)
@@ -169,7 +186,7 @@ export class DiskSpace implements LogSpace {
     const neededBytes = LAST_PART_BYTES + this.#promisedBytes(bytes);
     if (neededBytes > this.#peakBytes) this.#peakBytes = neededBytes;
     if (neededBytes <= this.#reserve.bytes || this.#bounds.isReserveGiven) return true;
-    // Growing now could take the slice that a call is about to use.
+    // The reserve must not grow now, or it could take back the space that was just freed for a running call.
     if (this.#loans.count > 0) return false;
     // Double the reserve if that fits, so that a burst takes few calls.
     const ampleBytes =
@@ -211,14 +228,16 @@ export class DiskSpace implements LogSpace {
           return await call();
         } catch (error) {
           if (!isOutOfSpace(error)) throw error;
-          // A slice should not lie free while a thread is woken.
+          // The call is repeated synchronously if it can be, so that other programs have the least time to take the space that is freed
+          // for it.
           if (callNow !== undefined) return await this.withSpace(this.fileClaim, callNow, bytes);
           if (!this.#lendSlice(this.fileClaim, slices, bytes, 0)) throw error;
         }
       }
     } finally {
       this.#endLoan(slices);
-      // The call may have freed a file by replacing it. A directory that is still being checked or formatted gets no reserve yet.
+      // The call may have freed space by replacing a file, so the reserve is refilled. A directory that is still being checked or
+      // formatted has no reserve yet, and gets none here.
       if (this.isSpent && this.#reserve.bytes > 0 && this.#journalSpace !== 'waiting') void this.review();
     }
   }
@@ -234,7 +253,7 @@ export class DiskSpace implements LogSpace {
     return true;
   }
 
-  /** Takes back what the calls have left over, once the last of them has ended. */
+  /** Returns to the reserve and the headroom what was freed for calls and not used, once the last of those calls has ended. */
   #endLoan(slices: number): void {
     if (slices === 0 || --this.#loans.count > 0 || this.#isStopped) return;
     invariant(this.#loans.count === 0, 'a loan ends only once');
@@ -248,7 +267,7 @@ export class DiskSpace implements LogSpace {
     this.#watch();
   }
 
-  /** Frees up to `bytes` as `STEPS` allows, or only counts them. @returns how many */
+  /** Frees up to `bytes` of the reserved space that `STEPS` allows this kind of write, or only counts them. @returns how many */
   #release(claim: SpaceClaim | 'journal', bytes: number, appendBytes: number, how: 'free' | 'count' = 'free'): number {
     const { headroom } = this;
     const promisedBytes = claim === 'journal' ? 0 : this.#promisedBytes(appendBytes);
@@ -285,9 +304,9 @@ export class DiskSpace implements LogSpace {
   /** @returns whether the stalled journal has got a slice */
   #lendToJournal(freeBytes: number): boolean {
     const { journalFileBytes, journalGroupMaxBytes } = this.#bounds;
-    // Less than a file is of no use to the journal, and would lie free for other programs.
+    // If all the space together is less than one journal file, the reserve is kept. Freeing it would only give it to other programs.
     if (freeBytes + this.#reserve.bytes + this.headroom.file.bytes < journalFileBytes.min) {
-      // A segment may have preallocated the earlier slices.
+      // A segment's preallocation may have taken the space that was freed for the journal before.
       const hasFreed = this.#user!.releaseUnused();
       if (hasFreed) this.#user!.journal.retry();
       return hasFreed;
@@ -300,13 +319,13 @@ export class DiskSpace implements LogSpace {
     return true;
   }
 
-  /** Sets the size at which the reserve is whole. It rises only if the disk has room for that now. */
+  /** Sets the planned size of the reserve. It rises only if the disk has room for that now. */
   resize(bytes: number): void {
     const mayGrow = !this.isSpent && this.#loans.count === 0;
     if (bytes <= this.#wholeBytes || (mayGrow && this.#reserve.grow(bytes) === undefined)) this.#wholeBytes = bytes;
   }
 
-  /** Frees the surplus, except what the appends since the last call have come near to needing. */
+  /** Shrinks the reserve to its planned size, unless appends since the last call have needed more. Then it keeps four times their need. */
   trim(): void {
     const usedBytes = Math.max(this.#peakBytes, LAST_PART_BYTES + this.#promisedBytes(0));
     this.#peakBytes = 0;
@@ -318,7 +337,7 @@ export class DiskSpace implements LogSpace {
     this.#user?.onLack();
     if (this.#lackedAt !== undefined) return;
     this.#lackedAt = 0;
-    // Measure the free space before anything is deleted.
+    // The free space is measured now, so that a later deletion shows as a rise and ends the shortage.
     void this.review();
   }
 
@@ -341,7 +360,7 @@ export class DiskSpace implements LogSpace {
   #distribute(freeBytes: number): void {
     if (this.#isStopped) return;
     if (this.#lackedAt !== undefined) {
-      // If plenty is free, the cause was something else, such as a quota or a lack of inodes, and may be over.
+      // If plenty of space is free, the write failed for another cause, such as a quota or a lack of inodes. Appends may then try again.
       const isOver = freeBytes >= PLENTY_BYTES || (this.#lackedAt > 0 && freeBytes > this.#lackedAt);
       this.#lackedAt = isOver ? undefined : Math.max(1, freeBytes);
       if (!isOver) this.#release('records', Number.POSITIVE_INFINITY, 0);
@@ -381,7 +400,7 @@ export class DiskSpace implements LogSpace {
     for (const { reject } of this.#waiters.splice(0)) reject(error);
   }
 
-  /** From now on, a shortage that the allocator cannot end is not waited out. */
+  /** Makes the store give up on a shortage that the allocator cannot end, instead of waiting for space. Called when it begins to close. */
   stopWaiting(): void {
     this.#waits = false;
     void this.review();

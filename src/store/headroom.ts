@@ -12,7 +12,10 @@ import { JOURNAL_FILES, MIB } from './space-plan.js';
 /** On a small disk, the headroom and the low-space threshold are each 1/PARTS of its size. */
 const PARTS = 6;
 const MAX_PART_BYTES = 512 * MIB;
-/** While more than this many parts are free, the headroom covers only a share of its logs: enough to shrink them step by step. */
+/**
+ * While more than `parts` times the largest headroom is free, the headroom is only a share of its logs' size, and not all of it. That is
+ * enough to shrink them step by step.
+ */
 const ROOMY = { parts: 8, shareOfLogs: 1 / 8, leastBytes: 6 * MIB };
 
 export type { DiskLevel };
@@ -39,7 +42,7 @@ export class Headroom {
   readonly file: Placeholder;
   readonly topics = new Set<string>();
   level: DiskLevel = 'ample';
-  /** The size of the file before it came into use. */
+  /** The size that the headroom had before writes began to take from it. */
   wholeBytes = 0;
   isInUse = false;
   readonly #disk: Disk;
@@ -76,11 +79,12 @@ export class Headroom {
     const stepBytes =
       freeBytes > ROOMY.parts * part ? Math.max(ROOMY.leastBytes, ROOMY.shareOfLogs * logBytes) : Infinity;
     const neededBytes = Math.max(MIB, journalFileBytes) + Math.min(logBytes, stepBytes);
-    // The stores of one disk divide the space for headroom. The threshold for 'low' is the same for all.
+    // Stores that share a disk divide the space for headroom among them. The free space below which the disk is 'low' is not divided.
     const wanted = Math.floor(Math.min(part, usable / PARTS / storesOnDisk, neededBytes));
     const available = freeBytes + file.bytes;
     const isShort = this.isInUse || lacksReserve || file.bytes === 0;
-    // After a restart, some logs may not be open yet. So a full disk gets space back only once the logs were seen to shrink.
+    // After a restart, some logs may not be open yet, so their total size is too low. On a full disk, the headroom therefore shrinks only
+    // after that total was seen to fall.
     this.#mostLogBytes = Math.max(this.#mostLogBytes, logBytes);
     const mayShrink = logBytes < this.#mostLogBytes || freeBytes >= wanted;
     if (mayShrink && file.bytes > (isShort ? wanted : 2 * wanted)) file.release(file.bytes - wanted);

@@ -185,7 +185,8 @@ export class LogRegistry {
     const listing = this.#listings.get(key) ?? (await disk.readDirectory(directory));
     this.#listings.delete(key);
     const openSegments = (): Promise<LogSegments> => LogSegments.open(parts, state, listing);
-    // A log that has been in use may need a new segment before its records can be read or deleted.
+    // Opening an existing log may create a segment. It gets reserved space for that, or its records could not be read or deleted on a full
+    // disk.
     const segments = await (state.segments.length > 0 ? this.#parts.lend(openSegments) : openSegments());
     const context = {
       disk,

@@ -44,8 +44,8 @@ import type { CompactionStats } from '../log/compaction-report.js';
 /** How long appends wait for a checkpoint that frees space, before they are refused. */
 const OWN_SPACE_MS = 500;
 /**
- * No checkpoint ends without descriptors, and a journal at `journalMaxBytes` makes even elections wait. So appends are refused at these
- * shares of it.
+ * Without free file descriptors no checkpoint can end, so the journal only grows, and at `journalMaxBytes` even elections would wait. So
+ * records, and later deletions, are refused when the journal has reached these shares of that limit.
  */
 const LENGTHENED_SHARE = { records: 1 / 2, deletions: 3 / 4 };
 
@@ -119,17 +119,22 @@ export class Store {
   #closing: Promise<void> | undefined;
   /** The kind of checkpoint that is queued, if any. */
   #queuedCheckpoint: 'none' | 'in part' | 'whole' = 'none';
-  /** The journal limit in effect. Beside a headroom on a small disk, it is below the option. */
+  /** The limit of the journal's size that is in effect. It is below `journalMaxBytes` on a small disk that also has a headroom. */
   #journalMaxBytes: number;
   /** `#watchJournal` is due when the commit queue's `journalledBytes` reach this. */
   #watchAtBytes = 0;
-  /** The journal file during which appends last waited for the store to free space, and whether they still do. */
+  /** The number of the journal file during which appends last waited for a checkpoint to free space, and whether they still wait. */
   #ownSpace = { file: -1, isAwaited: false };
   /** The plan's `checkpointAtBytes` when `#watchJournal` last ran. */
   #watchedPlanBytes = 0;
-  /** While the journal has no descriptor for its next file: the `journalledBytes` at which it has grown by a file of the largest size. */
+  /**
+   * While no descriptor is left for the journal's next file, the current one is lengthened. Records are refused once `journalledBytes`
+   * reach this, which is one largest file later.
+   */
   #lengthenToBytes = Infinity;
-  /** Ends a wait of the journal. Set while the store waits for the journal's first file, and once it is closing. */
+  /**
+   * Makes the store stop waiting for disk space or descriptors. Set while it waits for the journal's first file, and once it is closing.
+   */
   #giveUp: ((shortage: Shortage) => void) | undefined;
 
   private constructor(
@@ -156,7 +161,7 @@ export class Store {
     disk.onShortage = (shortage) => {
       space.noteShortage(shortage);
       if (shortage === 'address-space') this.#reclaimer.needAddressSpace();
-      // This may run waiting appends, and the call that has failed may itself be an append.
+      // Ending the wait may run appends, and this hook may be called from inside an append. So that is left to the next turn.
       if (this.#queue.journalFull) environment.nextTurn(() => this.#stopAwaitingCheckpoint());
     };
     this.sideFiles = new SideFiles(disk, this.#turns, (error) => this.#fail(error));
@@ -396,7 +401,8 @@ export class Store {
       const sizes = { journalFileBytes: this.#plan.journalFileBytes, reserveBytes: space.wholeBytes, logBytes };
       return { ...sizes, storesOnDisk: this.storesOnDisk, lacksSpace, lacksReserve: lacksSpace && space.isSpent };
     });
-    // Owners refuse writes on a low disk, so no append would ever lack the space and free it. The next check sees the result.
+    // Queues and tables refuse writes on a low disk themselves, so no append would run out of space and cause the segments' preallocation
+    // to be freed. It is freed here, and the next check sees the result.
     if (room.level !== 'ample') this.#releaseAhead();
     const { journalFileBytes } = this.#plan;
     const before = this.#journalMaxBytes;
@@ -460,7 +466,8 @@ export class Store {
       this.#fail(error);
       return;
     }
-    // The headroom's owners may be idle or deleted, and other logs refuse records until a check ends its use.
+    // While the headroom is in use, other logs refuse records, and only a check of the disk ends that. Queues and tables make such checks,
+    // but they may be idle or deleted.
     const checking = this.#space.headroom.isInUse ? this.keepHeadroom([]) : undefined;
     Promise.all([checking, this.#enforceRetention()]).catch((error) => {
       if (this.#refusal === undefined) this.#fail(error);
@@ -499,7 +506,9 @@ export class Store {
     }
   }
 
-  /** An active segment preallocates whatever it finds free, even a slice that was freed for the journal. */
+  /**
+   * Frees what the active segments have preallocated. They take any free space for that, even space that was just freed for the journal.
+   */
   #releaseAhead(): boolean {
     let hasFreed = false;
     for (const log of this.#registry.logs.values()) hasFreed = log.segments.list.active.releaseAhead() || hasFreed;
@@ -507,8 +516,8 @@ export class Store {
   }
 
   /**
-   * Answers a lack of space with a checkpoint, if that frees the journal's old files. Appends wait for it, or all that are throttled
-   * would be refused. It happens once for each journal file, so a disk that stays full delays nothing.
+   * Answers a full disk with a checkpoint, if that would free old journal files. Appends wait for it instead of being refused. It happens
+   * once for each journal file, so that a disk that stays full does not delay every append.
    */
   #freeOwnSpace(): void {
     if (this.#refusal !== undefined) return;
@@ -707,7 +716,7 @@ export class Store {
         this.#queue.fail(closed);
         if (accepting && this.#failed === undefined)
           await trimSegments(this.#runtime.disk, this.#registry.states.values());
-        // Take back what a stalled journal has not used, and what the close has freed.
+        // Give the reserve back the space that a stalled journal has not used, and what the close has freed.
         this.#space.journalSpace = 'enough';
         await this.#space.review();
         await this.#space.stop();

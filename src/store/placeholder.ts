@@ -73,7 +73,7 @@ export class Placeholder {
       if (shortage === undefined) this.bytes = bytes;
       return shortage;
     }
-    // The allocation may have taken back a slice that somebody is about to use.
+    // Space was released for a write while the file grew, and the growth may have taken it back. So it is released again.
     this.#shrinkTo(this.bytes, false);
     return shortage ?? 'space';
   }

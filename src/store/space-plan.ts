@@ -19,7 +19,7 @@ export const MIB = 1024 * KIB;
 const MIN_JOURNAL_FILE_BYTES = 256 * KIB;
 /** How many journal files are in use in steady state. */
 export const JOURNAL_FILES = 3;
-/** The fraction of the disk that the journal may take beside a headroom. Checkpoints keep it smaller. */
+/** The largest share of the disk that the journal may take in a store with a headroom. Checkpoints normally keep it smaller. */
 const JOURNAL_SHARE = 1 / 8;
 const WINDOW_MS = 10_000;
 /** The journal bytes at which a checkpoint begins. Each log costs a checkpoint an fsync, so more logs make them rarer. */
@@ -32,10 +32,13 @@ const CHECKPOINT = {
 };
 /** Appends wait for a checkpoint when the journal has this many times its share of the free space. */
 const WAIT_AT_SHARES = 2;
-/** `shareOfData` covers the indexes of segments that are not sealed yet. */
+/**
+ * The parts of the reserve's planned size, and its limits. `shareOfData` pays for the indexes that a checkpoint writes for unsealed
+ * segments.
+ */
 const RESERVE = { bytes: MIB, bytesPerLog: 32 * KIB, shareOfData: 1 / 64, shareOfDisk: 1 / 16, shareOfFree: 1 / 8 };
 
-/** A size that an option fixes has equal bounds. */
+/** The range of a size that adapts to the load. If an option fixes the size, `min` equals `max`. */
 interface Bounds {
   readonly min: number;
   readonly max: number;
@@ -133,11 +136,13 @@ export class SpacePlan {
   journalBytes(bytes: number): number {
     const { queue, options, bounds } = this.#parts;
     if (queue.unsyncedBytes + bytes === 0) return 0;
-    // Appends that nobody waits for count as unsynced long after the journal has written them.
+    // Appends under a relaxed flush mode count as unsynced long after the journal has written them, so they count only up to
+    // `pendingMaxBytes`.
     const pendingBytes = Math.max(queue.pendingBytes, Math.min(queue.unsyncedBytes, options.pendingMaxBytes));
     const recordBytes = pendingBytes + bytes + RECORD_OVERHEAD_BYTES * (queue.pendingTickets + 1);
     const fileBytes = bounds.journalFileBytes.min;
-    // On a full disk, an adaptive journal lengthens a file of the least size for each group. Only its last file has room left.
+    // On a full disk, an adaptive journal takes files of the smallest size and lengthens them to fit each group. So it wastes at most one
+    // such file.
     if (this.isAdaptive) return recordBytes + fileBytes;
     // A group that does not fit leaves the rest of a fixed file unused. An append that is longer than a file lengthens it.
     const usedBytes = Math.max(fileBytes / 2, fileBytes - options.journalGroupMaxBytes);
@@ -145,7 +150,7 @@ export class SpacePlan {
     return excessBytes + fileBytes * Math.ceil((recordBytes - excessBytes) / usedBytes);
   }
 
-  /** Follows a rise in use. */
+  /** Enlarges the journal's files and the reserve if the load calls for it. */
   grow(): void {
     const { journal, queue, space, uncoveredBytes } = this.#parts;
     const { journalFileBytes, reserveBytes } = this.#wanted();
@@ -155,12 +160,13 @@ export class SpacePlan {
     }
     if (reserveBytes > space.wholeBytes) space.resize(reserveBytes);
     this.growAtBytes = queue.journalledBytes + Math.max(this.journalFileBytes, MIN_JOURNAL_FILE_BYTES) / 8;
-    // Fixed sizes need the free space only for the journal's share, which is never less than this.
+    // With fixed sizes, the free space matters only for when a checkpoint is due, which is never below 1 MiB of journal.
     if (this.isAdaptive || uncoveredBytes() >= MIB) void this.#measure();
   }
 
   /**
-   * Follows a fall in use. A size shrinks only by a wide margin, so that a steady load never resizes its files back and forth.
+   * Reduces the journal's files and the reserve after the load has fallen. A size shrinks only by a wide margin, so that a steady load
+   * never resizes its files back and forth.
    * @returns the journal files to delete
    */
   shrink(): string[] {
@@ -185,7 +191,9 @@ export class SpacePlan {
     return surplus;
   }
 
-  /** Follows a lack of space: a large journal file would take what the appends need. */
+  /**
+   * Makes the next journal files as small as possible after the disk has filled, since a large one would take the space that appends need.
+   */
   minimize(): void {
     this.journalFileBytes = this.#parts.bounds.journalFileBytes.min;
     this.#parts.journal.resize(this.journalFileBytes);
@@ -236,7 +244,7 @@ export class SpacePlan {
     const fileBytes = Math.min(4 * this.#recentBytes, this.checkpointAtBytes / 2);
     const journalFileBytes = within(bounds.journalFileBytes, 2 ** Math.floor(Math.log2(Math.max(1, fileBytes))));
     const needed = RESERVE.bytesPerLog * count + RESERVE.shareOfData * dataBytes;
-    // A lack of free space only limits the reserve's growth, since that is when it is needed.
+    // Little free space keeps the reserve from growing, but never shrinks it, since a full disk is when it is needed.
     const limit = Math.max(space.wholeBytes, RESERVE.shareOfFree * this.#freeBytes);
     const planned = wholeMib(Math.min(RESERVE.bytes + needed, RESERVE.shareOfDisk * this.#diskBytes, limit));
     return { journalFileBytes, reserveBytes: within(bounds.reserveBytes, planned) };
@@ -250,7 +258,7 @@ export async function surplusJournalFiles(
   bounds: SpaceBounds,
   names: readonly string[],
 ): Promise<string[]> {
-  // The journal starts small again, in a current and a next file.
+  // An adaptive journal starts with small files again, so it keeps only two: its current and its next file.
   if (!isFixed(bounds.journalFileBytes)) return names.toSorted().slice(0, -2);
   if (names.length <= JOURNAL_FILES) return [];
   const limit = journalLimit(options, (await disk.freeSpace()).totalBytes);

@@ -446,7 +446,8 @@ std::optional<Failure> Journal::sync_segments(std::span<const PendingRecord> rec
     if (range.failure) return range.failure;
   }
   if (!std::ranges::all_of(ranges, &Range::has_entry)) return std::nullopt;
-  // A file system that can only sync whole files, such as btrfs, has written the older bytes too. That says nothing about later flushes.
+  // A file system that can only sync whole files, such as btrfs, has also written the segments' older dirty bytes. Such a flush is not
+  // reported to the flush policy, since its time would overstate the cost of later ones.
   if (older_bytes <= bytes) direct_.policy().on_direct_flush(bytes, ranges.size(), ms_since(began));
   done = true;
   return std::nullopt;
@@ -523,8 +524,8 @@ std::optional<Failure> Journal::make_room() {
   return failure && is_out_of_files(*failure) ? lengthen_durably(needed) : failure;
 }
 
-// The new length is synced before a group is written there. Recovery takes a file that ends in or right after any group but its first
-// for one that has lost data.
+// Lengthens the current journal file, and syncs the new length before a group is written there. Otherwise a crash could leave the file
+// ending in or right after a group, which recovery takes for a file that was cut short and has lost data.
 std::optional<Failure> Journal::lengthen_durably(uint64_t bytes) {
   VARVE_ASSERT(bytes > file_.bytes && durable_lsn_ == lsn_);
   if (auto failure = files_.lengthen(file_, bytes)) return failure;

@@ -22,15 +22,18 @@ constexpr auto kRetryFullEvery = std::chrono::milliseconds(100);
 // behind all other writes to the device.
 constexpr int kPauseRatio = 3;
 
-// A resizable journal that is waiting for a file takes it at this length. Shorter files would spend too much on their fsyncs.
+// While the journal is stalled for its next file, zero-filling stops at this length and the file is used as it is. Shorter files would
+// spend too much on their fsyncs.
 constexpr uint64_t kUrgentFileBytes = uint64_t{8} << 20;
-// From this group size on, new space is not filled with zeros.
+// While groups are at least this large, new journal space is allocated but not filled with zeros, which would be one more write of it.
 constexpr uint64_t kLargeGroupBytes = uint64_t{512} << 10;
-// A file grows by at most this much without zeros, so that the load which caused it also uses it up. Small groups would sync slowly there.
+// The most by which a journal file grows without being zero-filled. Small groups sync slowly in such space, so it must be little enough
+// for the present large groups to use it up.
 constexpr uint64_t kUnwrittenMaxBytes = uint64_t{16} << 20;
-// A recycled file of a fixed size keeps an excess up to this, which the next oversized group would need again.
+// A recycled file that an oversized group has lengthened by at most this much is not shortened, since the next such group would need the
+// space again.
 constexpr uint64_t kKeptExcessBytes = uint64_t{8} << 20;
-// Ends the filling of a file early. No errno value is negative.
+// A result that is no error: the zero-filling of a file has stopped early, and the file is usable. No errno value is negative.
 constexpr int kLongEnough = -1;
 
 bool is_regular(const std::string& path) {

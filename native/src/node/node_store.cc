@@ -261,7 +261,7 @@ std::optional<Failure> allocate_file(const std::string& path, uint64_t bytes, bo
   uint64_t present = 0;
   int error = file_size(file, present);
   if (error == 0 && present > bytes) error = truncate_file(file, bytes);
-  // A copied data directory may have holes.
+  // Only the new range is allocated, unless the file has holes, as it may after the data directory was copied.
   const uint64_t from = has_holes(file) ? 0 : present;
   if (error == 0 && from < bytes) error = allocate(file, from, bytes);
   // On ext4 and XFS, this also commits the directory entry of a new file.

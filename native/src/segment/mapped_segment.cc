@@ -60,7 +60,8 @@ constexpr uint64_t kScanBytes = uint64_t{2} << 20;
 constexpr uint64_t kStandbyCachedBytes = uint64_t{4} << 20;
 // One direct flush evicts at most this much, since acknowledgements wait for it. Older pages are left to the kernel.
 constexpr uint64_t kEvictMaxBytes = uint64_t{16} << 20;
-// Evicting dirty pages makes the kernel write them, ahead of the next flush. So eviction skips a longer range of journalled bytes.
+// Evicting dirty pages makes the kernel write them, which delays the next flush. So eviction skips the bytes before a direct flush if more
+// than this many of them are dirty.
 constexpr uint64_t kEvictedDirtyBytes = uint64_t{1} << 20;
 
 constexpr uint64_t kUnbounded = UINT64_MAX;

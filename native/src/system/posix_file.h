@@ -82,7 +82,7 @@ using PieceWritten = std::function<int(uint64_t from, uint64_t length)>;
 int write_zeros(const FileDescriptor& file, uint64_t from, uint64_t to, const PieceWritten& written = nullptr);
 // Free space of the file's file system; the maximum value if unknown.
 uint64_t free_bytes(const FileDescriptor& file);
-// Whether the file has fewer blocks than its length takes. XFS wants free space to allocate even a range without holes.
+// Whether the file is sparse. Callers avoid allocating a range again that has no holes, because XFS refuses that on a full disk.
 bool has_holes(const FileDescriptor& file);
 // Allocates [from, to) and extends the file to `to`; writes zeros where the file system cannot allocate.
 int allocate(const FileDescriptor& file, uint64_t from, uint64_t to);

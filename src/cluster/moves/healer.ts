@@ -87,10 +87,10 @@ interface Watch {
   warnings: readonly string[];
 }
 
-/** Why a partition does not move for the sake of balance. */
+/** Why a partition may not be moved to balance the cluster; 'none' if it may. */
 type Pin =
   | { readonly kind: 'none' | 'internal' | 'run-by-program' }
-  /** Its creator has chosen these initial voters. */
+  /** The topic's creator has assigned the partition to these voters. */
   | { readonly kind: 'assigned'; readonly voters: readonly StoredMember[] };
 
 type NodeSurvey = Pick<ClusterFacts, 'nodes' | 'running' | 'twins'>;

@@ -21,7 +21,10 @@ export function hasSpareVoters(state: ControllerState, { log, membership }: Repl
   );
 }
 
-/** Whether this is an internal log with fewer than five voters in a cluster that has five nodes, and no operator has chosen them. */
+/**
+ * Whether an internal log should grow: it has fewer than five voters, the cluster has at least five nodes, and no operator has chosen its
+ * voters.
+ */
 export function lacksVoters(state: ControllerState, { log, membership }: Replica): boolean {
   const voters = membership.configuration.voters.map(({ id }) => id);
   if (!isInternalTopic(log.topic) || !supports(state.begunLevel, 'spread-replicas')) return false;
@@ -30,9 +33,10 @@ export function lacksVoters(state: ControllerState, { log, membership }: Replica
 }
 
 /**
- * Five of the voters, which pass the check of a replica set.
- * @param areMachinesKnown whether this system identifies its machines. Nodes with a rack then register theirs, once level 9 has begun
- * @returns undefined until every voter has registered, or if the best five do not pass
+ * Chooses the five voters that an internal log with more than five keeps.
+ * @param areMachinesKnown whether nodes can identify their machine on this system. The choice then waits until those with a rack have
+ * registered their machine too
+ * @returns undefined until every voter has registered, or if the best five fail `checkReplicaSet`
  */
 export function votersToKeep(
   state: ControllerState,
@@ -48,10 +52,10 @@ export function votersToKeep(
 }
 
 /**
- * The voters and as many more as make five. A drained node is not added, nor is one that misses a link, which would cut other
- * nodes off from the controller whenever it leads.
+ * Chooses the five voters to which an internal log grows: its present ones, and further nodes. A drained node is not added. Nor is one
+ * that cannot reach every other node, since those would lose the controller whenever it leads.
  * @param able the nodes that could take a replica now
- * @returns undefined if there are too few, or the best five do not pass the check of a replica set
+ * @returns undefined if there are too few nodes, or the best five fail `checkReplicaSet`
  */
 export function votersToGrowTo(
   state: ControllerState,
@@ -74,7 +78,7 @@ function chooseFive(
   links: Links,
   { voters, staying, spare }: Record<'voters' | 'staying' | 'spare', readonly Member[]>,
 ): Member[] | undefined {
-  // Without loads, the choice begins with the nodes of a new cluster's first partition, which are partners anyway.
+  // The nodes' loads are left out, so that ties go to the nodes of a new cluster's first partition, which already replicate to each other.
   const candidateOf = candidatesOf(state, links, new Map(), countMissingLinks(state, links));
   const describe = (members: readonly Member[]) => members.map(({ id }) => candidateOf(id));
   const five = addReplicas(describe(staying), describe(spare), MAX_INTERNAL_VOTERS, 0).map(({ id }) => id);

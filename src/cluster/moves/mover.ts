@@ -115,7 +115,11 @@ export class Mover {
     };
   }
 
-  /** A pair is an awkward baseline: it commits on two racks, which no three replicas in those racks do. So two changes have another. */
+  /**
+   * Says why the wanted replicas would be worse than the present voters, if they would. Two voters in two racks are a misleading baseline:
+   * each of their commits reaches both racks, which no set of three in those racks can match. So two kinds of move are compared with
+   * something else.
+   */
   #objectionTo({ log, membership }: Replica, wanted: readonly number[]): Objection | undefined {
     const { controller, areLinked } = this.parts;
     const { domains, moves } = controller.state;
@@ -124,7 +128,8 @@ export class Mover {
       checkReplicaSet(before, wanted, { domains, links: areLinked });
     // An internal log with two voters stops the whole cluster whenever either is down, which is worse than any third voter.
     if (isInternalTopic(log.topic) && voters.length === 2 && wanted.length > 2) return check([]);
-    // A recovery may end as the partition was before. After a direct takeover, its move names only the survivor.
+    // A recovery may restore the replicas that the partition had before it, so it is compared with those. That is impossible after a
+    // direct takeover, whose move lists only the surviving replica.
     const { reason, from = [] } = moves.requestOf(log) ?? {};
     const objection = check(voters);
     return objection && reason === 'recovery' && from.length > 1 ? check(from) : objection;
@@ -197,8 +202,9 @@ export class Mover {
   }
 
   /**
-   * States the voters that a partition led here should have.
-   * @returns whether the controller has stored that @throws VarveError CHANGE_FAILED if the operator has gone, or has moved on
+   * Asks the controller to store a move of a partition that this node leads to the wanted voters.
+   * @returns whether the controller has stored it
+   * @throws VarveError CHANGE_FAILED if the operator's client has disconnected, or has sent a later request
    */
   async want(
     { log, membership }: Replica,
@@ -228,7 +234,8 @@ export class Mover {
         throw error;
       });
     const isStored = storesMoves && (await succeeds(this.parts, store(), STORE_MS)) && (await catchUp(this.parts));
-    // A move that the controller could not store is made without it, but not one that was dropped as outdated.
+    // If the controller was unavailable, the move is made without being stored. If it has refused the request as outdated, the move is not
+    // made.
     if (refusal !== undefined) throw refusal;
     if (!isStored && origin !== undefined) await requireAwaited(this.parts.environment, origin);
     this.#forget(log);
@@ -384,7 +391,8 @@ export class Mover {
     const isAble = (member: Member): boolean => includes(roomy, member);
     const { members: chosen } = chooseSuccessors(controller.state, {
       partition,
-      // Any second copy is better than the one that an operator has chosen to go on with.
+      // If an operator has let the partition continue on one replica, the new set is compared with that one alone, so any second copy is
+      // accepted.
       former: membership.configuration.voters.length === 1 && !replica.recovery.awaitsCopies ? [host.self.id] : move.to,
       mayLoseRacks: true,
       present,

@@ -31,7 +31,7 @@ const FILLING_FREE = 0.15;
 const AMPLE_FREE = 0.2;
 
 export interface PartitionFacts extends NamedPlace {
-  /** Undefined if the partition has no leader, and none of its replicas has told its size. */
+  /** The partition's size. Undefined if it has no leader, and none of its replicas has reported the size. */
   readonly bytes: number | undefined;
   /** 0 if there is none. */
   readonly leader: number;
@@ -43,7 +43,10 @@ export interface PartitionFacts extends NamedPlace {
   readonly isBusy: boolean;
   /** The partition does not move for the sake of balance. */
   readonly isPinned: boolean;
-  /** The partition may move for a better spread. That is not so if an operator has chosen its voters, or below feature level 10. */
+  /**
+   * Whether the partition may be moved to spread its replicas over more racks or machines. False if an operator has chosen its voters, or
+   * below feature level 10.
+   */
   readonly maySpread: boolean;
 }
 
@@ -65,7 +68,7 @@ export interface HealingPlan {
   /** The new nodes that can get no more replicas. */
   readonly served: readonly number[];
   readonly takeovers?: readonly Takeover[];
-  /** Set while a partition could be spread better, even if nothing can be done about that yet. */
+  /** Set while a partition's replicas could be spread over more racks or machines, even if no move is possible yet. */
   readonly isCrowded?: true;
 }
 
@@ -111,7 +114,7 @@ class Planner {
   /** By node id: the nodes on its disk, and the bytes that moves bring to that disk. */
   readonly #onDisk: ReadonlyMap<number, readonly number[]>;
   readonly #incomingBytes = new Tally<number>();
-  /** The voters of all partitions, including the internal logs. */
+  /** The nodes that are a voter of any partition, including the internal logs. */
   readonly #holders: ReadonlySet<number>;
   /** The targets of the running and planned moves. */
   readonly #receivers = new Set<number>();
@@ -119,7 +122,7 @@ class Planner {
   readonly #takeovers: Takeover[] = [];
   /** The names of the partitions that cannot move, by cause. */
   readonly #obstacles = new Map<string, string[]>();
-  /** The nodes on which a crowded partition would be spread better. */
+  /** The nodes to which a move would spread a partition's replicas over more racks or machines. */
   readonly #wanted = new Set<number>();
 
   constructor({ nodes, partitions, running }: ClusterFacts) {
@@ -271,7 +274,7 @@ class Planner {
 
   /** @returns the new nodes that can get no more replicas */
   #share(): number[] {
-    // The clients of a node that a newcomer does not hear could not use the partitions that it leads.
+    // A new node gets no replicas while it cannot reach some other node, whose clients could then not use the partitions that it leads.
     const newcomers = this.#newcomers.filter(({ id }) => this.#survey.cutOffFrom(id).length === 0);
     if (newcomers.length === 0) return [];
     const targets = new Set(newcomers.map(({ id }) => id));
@@ -290,7 +293,8 @@ class Planner {
     }
     const isSettled = this.#layout.slots.every((slot) => slot.source.isFixed || this.#isSound(slot));
     const isWaiting = teams.flat().some(({ id }) => this.#receivers.has(id));
-    // Below feature level 11, an empty node that is not new any more passes for drained, so it stays new while a crowded partition needs it.
+    // Below feature level 11, drains are not recorded, and an empty node that is no longer marked as new is taken for a drained one. So an
+    // empty node keeps that mark while a partition needs it for a better spread.
     const isDone = (id: number): boolean => !this.#wanted.has(id) || this.#holders.has(id);
     return isSettled && !isWaiting ? [...targets].filter(isDone) : [];
   }

@@ -8,9 +8,12 @@ import type { DiskSpace } from './room.js';
 
 export interface NodeFacts extends SitedNode {
   readonly directory: string;
-  /** A node that answers is 'up' if it may receive replicas, and else 'alive'. A silent one is 'absent' until the set time has passed. */
+  /**
+   * A node that answers is 'up' if it may receive replicas, and otherwise 'alive'. One that does not answer is 'absent' at first, and
+   * 'gone' once self-healing has waited for it long enough.
+   */
   readonly state: 'up' | 'alive' | 'absent' | 'gone';
-  /** Null if the node has not told its free space. */
+  /** The space on the node's disk; null if the node has not reported it. */
   readonly disk: DiskSpace | null;
   /** The peers that this node can send records to. */
   readonly reaches: readonly number[];
@@ -44,7 +47,7 @@ export class SurveyedNodes {
     return first.reaches.includes(b) && second.reaches.includes(a);
   };
 
-  /** The nodes that this one does not hear, apart from those that are down or have only just started. */
+  /** The nodes that are up, but that the node `id` has no working link to. */
   cutOffFrom(id: number): number[] {
     return remembered(this.#cutOff, id, () => {
       const others = [...this.#nodes.values()].filter((other) => other.id !== id && other.state === 'up');
@@ -52,7 +55,7 @@ export class SurveyedNodes {
     });
   }
 
-  /** Why `to` may not replace `from` among these voters. */
+  /** Why node `to` may not replace node `from` among these voters; undefined if it may. */
   objectionTo(voters: readonly number[], from: number, to: number): Objection | undefined {
     return remembered(this.#objections, `${voters} ${from} ${to}`, () =>
       checkReplicaSet(voters, replaced(voters, from, to), { domains: this.domains, links: this.areLinked }),

@@ -89,7 +89,7 @@ export class CommitQueue {
     this.#pendingMaxBytes = limits.pendingMaxBytes;
   }
 
-  /** The most that the disk reserve should have to cover. Appends wait while more is pending, even below `pendingMaxBytes`. */
+  /** Limits the pending bytes to what the disk's reserve should have to cover. Appends wait above it, even below `pendingMaxBytes`. */
   set roomBytes(bytes: number) {
     this.#pendingMaxBytes = Math.min(this.#limits.pendingMaxBytes, bytes);
     this.#admit();

@@ -179,7 +179,8 @@ export class LogAppender {
     const { endOffset, hasControl } = checkReplicated(bytes, start, end, baseOffset, lastEpoch, maxEpoch, this.#name);
     // Accept control batches even on a full disk, because they replicate the deletions that free space.
     if (hasControl) {
-      // A long run is mostly records, which must not stall the journal.
+      // A long run of batches is mostly ordinary records even so. It needs reserved journal space like them, or it could stall the
+      // journal.
       if (end - start > DELETION_BYTES) this.#gate.checkSpace(end - start, true, true);
       this.#storeControl(bytes, start, end, endOffset);
     } else {
@@ -287,21 +288,21 @@ export class LogAppender {
     try {
       this.#host.space.withSpace('freeing', () => this.#segments.roll(this.#cursors.generation));
     } catch (error) {
-      // Without a descriptor the deletion goes on, and the next one frees the last segment.
+      // If no file descriptor is left for a new segment, the older segments are still deleted. A later deletion frees the active one.
       if (shortageOf(error) !== 'descriptors') throw error;
     }
   }
 
   /**
-   * A log that uses the headroom shrinks by being written to, and only rolled segments are deleted. On a low disk, a large active
-   * segment would thus keep whatever this append frees.
+   * Rolls a large active segment of a queue or table when the disk is low. Their logs free space by appending deletions, but only rolled
+   * segments can be removed. Without the roll, the dead records in the active segment would stay on disk.
    */
   #rollIfDiskIsLow(claim: SpaceClaim): void {
     const isLarge = this.#segments.list.active.length > LOW_DISK_SEGMENT_BYTES;
     if (!isLarge || this.#host.space.headroom.level === 'ample' || !this.#gate.usesHeadroom) return;
     try {
       this.#host.space.withSpace(claim, () => this.#segments.roll(this.#cursors.generation));
-      // The tail can take no more appends, and would count as used until the next checkpoint.
+      // The old segment's preallocated space can take no more appends, and would otherwise stay in use until the next checkpoint.
       this.#segments.releaseTails();
     } catch (error) {
       // The append may still fit into the active segment.
@@ -334,7 +335,8 @@ export class LogAppender {
   /** @throws VarveError DISK_FULL (nothing changed) */
   #storeBytes(bytes: Buffer, start: number, end: number, endOffset: number, origin: Origin, claim: SpaceClaim): Stored {
     const length = end - start;
-    // A follower must also store the long runs that its leader has put before a deletion.
+    // If no file descriptor is left for a new segment, an append that may be a deletion may exceed `segmentBytes`. On a follower, so may a
+    // long one, since the leader may have put a deletion behind it.
     const mayOverflow = claim !== 'records' && (origin !== 'producer' || length <= DELETION_BYTES);
     const append = (): Stored => {
       const segment = this.#segments.roomFor(length, endOffset, this.#cursors.generation, mayOverflow);

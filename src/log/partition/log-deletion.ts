@@ -17,7 +17,10 @@ import type { LogHealth } from './log-health.js';
 import type { LogParts } from './log-parts.js';
 import { checkOffset, type LogReader } from './log-reader.js';
 
-/** A shorter active segment stays, or a program that deletes each record that it has read would make a file for each. */
+/**
+ * Deleting all records frees the active segment only from this size on. Otherwise a program that deletes each record after reading it
+ * would create a file for each.
+ */
 const ROLLED_BYTES = 1024 * 1024;
 
 /** Whether a log that starts at `offset` has no records, but enough deleted ones on disk to be worth freeing. */

@@ -29,7 +29,10 @@ export interface LogSpace {
   withSpace<T>(claim: SpaceClaim, run: () => T, bytes?: number): T;
 }
 
-/** A longer run is mostly records. It must not use up the space that is kept for deletions, even if it includes one. */
+/**
+ * The longest append that counts as a deletion. A longer one is mostly records, and must not use up the space that is reserved for
+ * deletions, even if it includes one.
+ */
 export const DELETION_BYTES = 64 * 1024;
 
 /** It has methods where getters would do, since V8 keeps an object literal with a getter as a hash table. */
@@ -112,14 +115,15 @@ export class LogGate {
     return this.#host.space.headroom.topics.has(this.#topic);
   }
 
-  /** The claim of an append of this length. */
+  /** Says what an append of this length is for, which decides how much reserved space it may take on a full disk. */
   claimOf(bytes: number, hasControl = false): SpaceClaim {
     const isShort = bytes <= DELETION_BYTES;
     if (hasControl || this.#usesReserve) return isShort ? 'freeing' : 'upkeep';
     if (!this.usesHeadroom) return 'records';
     const { level } = this.#host.space.headroom;
     if (level === 'ample' || level === 'low') return 'unwarned';
-    // A local table has no elections to keep the last space for, and no other way to delete.
+    // A table in an embedded log may take the last reserved space for a short append. It needs none for elections, and appending is its
+    // only way to delete keys.
     return isShort && !this.#isReplicated ? 'freeing' : 'shrinking';
   }
 
