@@ -79,7 +79,7 @@ export class OfflineNode {
   async withLog<T>(name: LogName, settings: TopicSettings, work: (log: Required<Log>) => Promise<T>): Promise<T> {
     const layout = Object.entries(settings).filter(([key]) => key === 'segmentBytes' || key === 'indexIntervalBytes');
     const options = { ...Object.fromEntries(layout), topicId: name.topicId, replicated: true };
-    const log = await this.#store.openLog(name.topic, name.partition, options);
+    const log = await this.#store.openOwnLog(name.topic, name.partition, options);
     const result = await work(log);
     await log.close();
     return result;

@@ -301,7 +301,12 @@ export class Store {
    * Opens the log of a partition, creating it if there is none.
    * @throws VarveError INVALID_TOPIC, INVALID_ARGUMENT, DISK_FULL, DISK_FAILED, CLOSED
    */
-  openLog(topic: string, partition: number, options: OpenLogOptions = {}): Promise<Required<Log> & AsyncDisposable> {
+  openLog(topic: string, partition: number, options: OpenLogOptions = {}): Promise<Log & AsyncDisposable> {
+    return this.#registry.open(topic, partition, options);
+  }
+
+  /** Like `openLog`, for Varve's own code. Its type has the members that the released `Log` must leave optional. @internal */
+  openOwnLog(topic: string, partition: number, options: OpenLogOptions): Promise<Required<Log>> {
     return this.#registry.open(topic, partition, options);
   }
 

@@ -131,7 +131,7 @@ async function openLocal(name: string, options: LinkOptions, warn: (error: Varve
     if (logs.some(({ topic }) => topic !== LOCAL_TOPIC))
       throw new VarveError('DIRECTORY_MISMATCH', `${name} holds logs that are not a table's: choose another folder`);
     checkPresence(name, logs.length > 0, options);
-    const log = await store.openLog(LOCAL_TOPIC, 0, logSettingsOf(options));
+    const log = await store.openOwnLog(LOCAL_TOPIC, 0, logSettingsOf(options));
     // On a full disk, even the first deletion needs the headroom.
     await store.keepHeadroom([LOCAL_TOPIC]);
     const environment = systemEnvironment;

@@ -50,7 +50,7 @@ export class Partitions {
     const { store, host } = this.#parts;
     // The controller's log must work on a full disk, since it records topic deletions.
     const usesReserve = name === CONTROLLER_TOPIC;
-    const log = await store.openLog(name, partition, { ...options, topicId, replicated: true, usesReserve });
+    const log = await store.openOwnLog(name, partition, { ...options, topicId, replicated: true, usesReserve });
     let replica: Replica;
     try {
       replica = new Replica(log, host, initialVoters, policy, this.watchers.of(topicId, partition));
