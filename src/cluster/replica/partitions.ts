@@ -39,14 +39,7 @@ export class Partitions {
   }
 
   /** Opens or creates the log. @throws VarveError as `Store.openLog` */
-  async open({
-    name,
-    topicId,
-    partition,
-    log: options,
-    initialVoters,
-    policy,
-  }: OpenPartition): Promise<Replica> {
+  async open({ name, topicId, partition, log: options, initialVoters, policy }: OpenPartition): Promise<Replica> {
     const { store, host } = this.#parts;
     // The controller's log must work on a full disk, since it records topic deletions.
     const usesReserve = name === CONTROLLER_TOPIC;

@@ -26,7 +26,7 @@ import { batchOf, simulateCluster, sleep, startCluster, TestCluster, until, with
 test("a failed creation of a topic's directory is retried", async () => {
   const cluster = await simulateCluster(1);
   await cluster.leader();
-  const opening = vi.spyOn(Store.prototype, 'openLog').mockImplementationOnce(() => {
+  const opening = vi.spyOn(Store.prototype, 'openOwnLog').mockImplementationOnce(() => {
     return Promise.reject(new VarveError('DISK_FAILED', 'mkdir failed: EIO'));
   });
   onTestFinished(() => opening.mockRestore());

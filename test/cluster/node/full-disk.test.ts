@@ -100,9 +100,9 @@ test('a node without space for a new topic drops the replicas that were moved aw
   const cluster = await simulateCluster(3, { heartbeatMs: 200, electionMs: 1000 });
   const admin = cluster.admin();
   await (await cluster.client(await cluster.leader())).produce(batchOf('a'));
-  const { openLog } = Store.prototype;
-  const full = vi.spyOn(Store.prototype, 'openLog').mockImplementation(function (this: Store, topic, ...rest) {
-    if (topic !== 'new') return openLog.call(this, topic, ...rest);
+  const { openOwnLog } = Store.prototype;
+  const full = vi.spyOn(Store.prototype, 'openOwnLog').mockImplementation(function (this: Store, topic, ...rest) {
+    if (topic !== 'new') return openOwnLog.call(this, topic, ...rest);
     return Promise.reject(new VarveError('DISK_FULL', 'there is no space for its directory'));
   });
   onTestFinished(() => full.mockRestore());

@@ -136,7 +136,7 @@ describe.each(['ext4', 'xfs'])('on %s', (type) => {
     },
   );
 
-  test("a burst ends although a segment preallocates the slice that was freed for the journal", () => {
+  test('a burst ends although a segment preallocates the slice that was freed for the journal', () => {
     const burst = async (host) => {
       host.leave(3_178_496);
       const codes = await Promise.all(Array.from({ length: 13 }, () => codeOf(host.append(600_000))));
