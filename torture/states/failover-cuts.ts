@@ -11,14 +11,17 @@ import { type CrashState, lossesOf } from './crash-state.js';
 import { Explorer } from './explorer.js';
 import { exposedOnExt4 } from './ext4.js';
 import { identitiesIn } from './ledger.js';
-import { groupBy } from './lists.js';
+import { groupBy, inTurns } from './lists.js';
 import { SAMPLES, type StagesRun } from './stages-run.js';
+import { stakesOf } from './stakes.js';
 import { lastChangeOf } from './story.js';
 import type { Recording } from './subject.js';
 import { exposuresOf } from './syncs.js';
 
 /** The most states for the call sites of a failover, as a share of `--states`. */
 const SITES_SHARE = 1 / 3;
+/** The most of those states that go to the losses on which a promise depends. */
+const STAKES_SHARE = 2 / 3;
 const ELECTIONS_MAX = 3;
 const FAULT = 'majorities: a power cut in a failover';
 
@@ -47,9 +50,31 @@ export async function cutFailover(run: StagesRun, majorities: readonly number[][
     );
   }
   await cutAtEarlyPromises(run, recording, majorities);
+  const states = subject.plan.states * SITES_SHARE;
+  const spent = await cutAtStakes(run, recording, majorities, states * STAKES_SHARE);
   await cutElections(run, recording);
   const explorer = new Explorer(run, (state) => leastStocked(recording, state, majorities));
-  await explorer.explore({ fault: FAULT, recording }, readyMs, 0, subject.plan.states * SITES_SHARE);
+  await explorer.explore({ fault: FAULT, recording }, readyMs, 0, states - spent);
+}
+
+/** Loses an operation of each site at a promise that depends on it. @returns how many states that took */
+async function cutAtStakes(
+  { trials, subject }: StagesRun,
+  recording: Recording,
+  majorities: readonly number[][],
+  statesMax: number,
+): Promise<number> {
+  const stakes = await stakesOf(recording, majorities, subject.plan.fileSystem === 'ext4');
+  for (const { site, stake } of stakes) trials.sites.setStake(site, stake);
+  const due = inTurns(stakes.map(({ site, cuts }) => cuts.map((cut) => ({ site, ...cut })))).slice(
+    0,
+    Math.ceil(statesMax),
+  );
+  for (const { site, majority, state } of due) {
+    if ((await trials.run({ fault: FAULT, recording, majority, state })) !== 'unseen')
+      trials.sites.setStake(site, 'tried');
+  }
+  return due.length;
 }
 
 /** Cuts at the promises that came before any node of some majority had their record on its disk. */

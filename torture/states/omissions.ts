@@ -32,6 +32,10 @@ export async function noteOmissions(run: StagesRun, first: Recording, stages: re
     if (spared.length > 0) notTried.push(`${what} at these call sites:${listed(spared)}`);
     else if (stages.includes(stage) && !sites.counts[effect]) notTried.push(`${what}: ${whyNone}`);
   }
+  if (sites.unreached.length > 0)
+    notTried.push(
+      `a loss that could break a promise at these call sites, since none depended on the node while it needed their data:${listed(sites.unreached)}`,
+    );
   if (sites.untriedClasses > 0)
     notTried.push(`${sites.untriedClasses} classes of crash state at their call sites; raise --states`);
   const unreached = stages.includes('crash-states') ? await run.subject.unreachedFunctions?.(first) : undefined;

@@ -101,12 +101,30 @@ export function siteOf(disk: TracedDisk, operation: Operation, naming = STABLE_N
 
 export type Effect = 'lost' | 'torn' | 'shortened' | 'failed';
 
+/**
+ * How far a site of a failover has got. `unreached`: no promise depended on its node while its data was needed. `synced`: the data was
+ * durable at each such promise. `exposed`: it was not. `tried`: it was lost there.
+ */
+export type Stake = 'unreached' | 'synced' | 'exposed' | 'tried';
+
 /** Which sites allow each kind of fault, and which of them have had it. */
 export class SiteCoverage {
   readonly #isStruck = new Map<Effect, Map<string, boolean>>();
   readonly #texts = new Map<string, string>();
   /** For each class of crash state at a site, whether it was tried. */
   readonly #classes = new Map<string, boolean>();
+  /** For the sites of a failover, the loss that counts is one on which a promise depends (stakes.ts). */
+  readonly #stakes = new Map<string, Stake>();
+
+  setStake(site: Site, stake: Stake): void {
+    this.allow('lost', site);
+    this.#stakes.set(site.id, stake);
+  }
+
+  /** The sites of a failover on which no promise has depended. */
+  get unreached(): string[] {
+    return this.#textsOf([...this.#stakes.keys()].filter((id) => this.#stakes.get(id) === 'unreached'));
+  }
 
   allow(effect: Effect, site: Site): void {
     this.#texts.set(site.id, site.text);
@@ -143,16 +161,29 @@ export class SiteCoverage {
 
   /** The sites that allow a fault, but have not had it. */
   spared(effect: Effect): string[] {
-    const ids = [...(this.#isStruck.get(effect) ?? [])].filter(([, isStruck]) => !isStruck);
-    return [...new Set(ids.map(([id]) => this.#texts.get(id)!))];
+    const isListedApart = (id: string): boolean => effect === 'lost' && this.#stakes.get(id) === 'unreached';
+    return this.#textsOf(this.#uncovered(effect).filter((id) => !isListedApart(id)));
   }
 
   get counts(): Partial<Record<Effect, { covered: number; total: number }>> {
-    const countOf = (sites: Map<string, boolean>) => ({
-      covered: [...sites.values()].filter(Boolean).length,
-      total: sites.size,
+    return Object.fromEntries(
+      [...this.#isStruck].map(([effect, { size }]) => [
+        effect,
+        { covered: size - this.#uncovered(effect).length, total: size },
+      ]),
+    );
+  }
+
+  #uncovered(effect: Effect): string[] {
+    return [...(this.#isStruck.get(effect) ?? [])].flatMap(([id, isStruck]) => {
+      const stake = effect === 'lost' ? this.#stakes.get(id) : undefined;
+      const isCovered = stake === undefined ? isStruck : stake === 'synced' || stake === 'tried';
+      return isCovered ? [] : id;
     });
-    return Object.fromEntries([...this.#isStruck].map(([effect, sites]) => [effect, countOf(sites)]));
+  }
+
+  #textsOf(ids: readonly string[]): string[] {
+    return [...new Set(ids.map((id) => this.#texts.get(id)!))];
   }
 
   #of(effect: Effect): Map<string, boolean> {

@@ -38,7 +38,7 @@ export function exposuresOf(recording: Recording, nodes: readonly number[]): { a
 }
 
 /** Estimates when a record became durable: by the writes that contain it, or if records are not legible, by the first sync after its send. */
-function durabilityOf({ changes, syncs }: TracedDisk): (identity: string, sentMs: number) => number {
+export function durabilityOf({ changes, syncs }: TracedDisk): (identity: string, sentMs: number) => number {
   const times = new Map<string, number>();
   for (const { data, durableMs } of changes) {
     for (const identity of data?.do === 'write' && data.bytes ? identitiesIn(data.bytes) : []) {
