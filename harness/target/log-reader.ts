@@ -18,6 +18,11 @@ export class LogReader {
   /** The position of the consumer at the tail. */
   next = 0;
   readonly #node: NodeClients;
+  #mark = 0;
+  /** A rewound consumer gets a new name, since none may go back. */
+  #rewinds = 0;
+  /** Set from a rewind until the consumer has reached the end of the log again. */
+  #onEnd: (() => void) | undefined;
 
   constructor(node: NodeClients) {
     this.#node = node;
@@ -25,11 +30,29 @@ export class LogReader {
 
   async follow({ client, isWanted }: Connection, onRead: (read: Read) => void): Promise<void> {
     while (isWanted()) {
-      const read = await this.#read(client, 'tail', this.next);
-      this.next = read.next;
+      const rewinds = this.#rewinds;
+      const read = await this.#read(client, `tail${rewinds || ''}`, this.next);
       if (read.records.length > 0) onRead(read);
+      if (rewinds !== this.#rewinds) continue;
+      this.next = read.next;
+      if (this.#onEnd !== undefined && read.next > read.from) continue;
+      this.#onEnd?.();
+      this.#onEnd = undefined;
       await delay(READ_AGAIN_MS);
     }
+  }
+
+  mark(): void {
+    this.#mark = this.next;
+  }
+
+  /** Returns the consumer at the tail to its mark. Resolves once it has reached the end again, which it never does on a dead node. */
+  rewind(): Promise<void> {
+    this.#rewinds++;
+    this.next = this.#mark;
+    return new Promise((resolve) => {
+      this.#onEnd = resolve;
+    });
   }
 
   /**

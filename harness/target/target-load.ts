@@ -176,6 +176,16 @@ export class TargetLoad {
     this.#consumers.release();
   }
 
+  /** Notes the position of each consumer of a log, for `reread`. */
+  mark(): void {
+    for (const reader of this.#readers) reader.mark();
+  }
+
+  /** Has the consumers of these nodes read all records since the mark again. It stays pending while one of them gets no answer. */
+  async reread(ids: readonly number[]): Promise<void> {
+    await Promise.all(ids.map((id) => this.#readers[id - 1]!.rewind()));
+  }
+
   /** Disconnects the clients of a node, or lets them return. */
   setAway(id: number, isAway: boolean): void {
     this.#nodes[id - 1]!.isAway = isAway;

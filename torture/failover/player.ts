@@ -19,6 +19,12 @@ const PROBES_PER_NODE = 3;
 const BLIND_ROUNDS_MAX = 2;
 const IN_FLIGHT_MS = 100;
 const POLL_MS = 20;
+/** The time between two searches of a node's files, each of which starts a process. */
+const SEARCH_MS = 100;
+/** The time that a node gets to finish its catch-up once it has stored the last record. */
+const SETTLE_MS = 300;
+/** Some brokers update a returning node only with the next record, so a handover does not wait for the whole patience. */
+const CATCH_UP_MS_MAX = 20_000;
 const BATCH_RECORDS = 100;
 /** A slow broker gets fewer records than its round asks for. */
 const WRITE_MS_MAX = 10_000;
@@ -93,6 +99,8 @@ export class Player implements Played {
   /** What ends the partition of each node that is cut off. */
   readonly #heals = new Map<number, () => void>();
   readonly #due = new Map<number, Phase>();
+  /** The nodes that have acknowledged nothing since their start, and so may lack what a kill has cost them. */
+  readonly #unproven = new Set<number>();
   /** The sends that the last round did not wait for. */
   #unanswered: Promise<unknown> = Promise.resolve();
   #hasFoundLeader = false;
@@ -113,18 +121,18 @@ export class Player implements Played {
   async play(rounds: readonly Round[]): Promise<void> {
     const { nodeIds } = this.#target;
     await this.#load.idle();
+    this.#load.mark();
     for (const round of rounds) {
       const ids = round.members.map((role) => this.#cast[role]!);
       const hasLeader = (this.rounds.at(-1)?.round.leaderExit ?? 'stay') === 'stay';
       this.rounds.push({ round, beganMs: Date.now(), ids });
-      await this.#assemble(ids, round.headStart);
+      await this.#assemble(ids, round);
       // New records would be synced together with what a returning node has fetched, and so would hide a missing sync.
       if (hasLeader) await this.#within(this.#aloneMs, this.#unanswered);
       if (round.records === 0) await this.#wait(`let ${named(ids)} elect a leader`);
-      else if (!(await this.#works(ids))) break;
-      // A pause or partition may permit a loss, and enters the history only at its end.
-      else if (this.#paused.size + this.#heals.size === 0 && (await this.#controls.hasFailed?.())) break;
+      else if (!(await this.#works(ids, round.isHurried)) || (await this.#hasFailed(round, ids))) break;
       await this.#finish(round, ids);
+      this.#sendToPaused(round.frozenSends);
     }
     this.#bringBack(nodeIds);
     await this.#untilAnswers(nodeIds);
@@ -134,8 +142,22 @@ export class Player implements Played {
     return this.#target.nodeIds.filter((id) => !this.#down.has(id) && !this.#paused.has(id) && !this.#heals.has(id));
   }
 
-  async #assemble(ids: readonly number[], headStart: Round['headStart']): Promise<void> {
-    await this.#leave({ kill: this.#running.filter((id) => !ids.includes(id)) });
+  async #hasFailed({ rereads, isHurried }: Round, ids: readonly number[]): Promise<boolean> {
+    if (this.#controls.hasFailed === undefined) return false;
+    if (rereads && !isHurried && !this.#load.isQueue) {
+      this.#note(`read the records again through ${named(ids)}`);
+      await this.#within(this.#aloneMs, this.#load.reread(ids));
+    }
+    // A pause or partition may permit a loss, and enters the history only at its end.
+    return this.#paused.size + this.#heals.size === 0 && this.#controls.hasFailed();
+  }
+
+  async #assemble(ids: readonly number[], { outsidersExit, isHandover, headStart }: Round): Promise<void> {
+    const outsiders = this.#running.filter((id) => !ids.includes(id));
+    if (isHandover) await this.#catchUpInSilence(ids.filter((id) => !this.#running.includes(id)));
+    if (outsidersExit === 'cut off') for (const id of outsiders) this.#cutOff(id);
+    else await this.#leave({ [outsidersExit]: outsiders });
+    for (const id of ids) this.#load.setAway(id, false);
     const [first, ...rest] = ids as [number, ...number[]];
     if (headStart === 'none' || this.#running.length > 0) return this.#bringBack(ids);
     if (headStart === 'alone') {
@@ -154,21 +176,50 @@ export class Player implements Played {
     this.#bringBack([first]);
   }
 
+  /** Brings nodes back without their clients, since some brokers write a record for each new connection. */
+  async #catchUpInSilence(ids: readonly number[]): Promise<void> {
+    if (ids.length === 0) return;
+    for (const id of ids) this.#load.setAway(id, true);
+    this.#bringBack(ids);
+    this.#note(`let ${named(ids)} catch up without clients`);
+    // If the records are not legible in the files, nothing ends the wait early.
+    const endMs = performance.now() + (this.#hasFoundLeader ? CATCH_UP_MS_MAX : this.#aloneMs);
+    const latest = [...this.#load.acknowledged].slice(-1);
+    for (const id of ids) {
+      const { data } = this.#target.contexts[id - 1]!.node;
+      while (performance.now() < endMs && !(await hasAnyRecord(data, latest)))
+        await this.#target.module.failure.or(delay(SEARCH_MS));
+    }
+    await untilListening(this.#target, ids, endMs - performance.now());
+    if (performance.now() >= endMs)
+      this.notTried.add('some handovers: a returning node was not seen to catch up without a new record');
+    await this.#target.module.failure.or(delay(SETTLE_MS));
+  }
+
+  #sendToPaused(records: number): void {
+    const ids = [...this.#paused.keys()];
+    if (records === 0 || ids.length === 0) return;
+    this.#note(`send ${counted(records)} to the paused ${named(ids)}, and do not wait`);
+    for (const id of ids) this.#send(id, records);
+  }
+
   /** Finds the leader, stores the round's records, and ends the round. */
   async #finish(round: Round, ids: readonly number[]): Promise<void> {
-    const { records, ending, unanswered, leaderExit } = round;
+    const { records, isForwarded, ending, unanswered, leaderExit } = round;
     const leader = await this.#isolateLeader(round.leader, ids);
     const followers = ids.filter((id) => id !== leader);
+    const contact = (isForwarded && followers.find((id) => !this.#unproven.has(id))) || leader;
     if (records > 0) {
       this.#resume(followers);
-      await this.#write(leader, records);
+      await this.#write(contact, records);
     }
     const leaveEarly = ending.moment === 'tail' || ending.isLong;
     if (leaveEarly) await this.#leave({ [ending.followers === 'vanish' ? 'pause' : ending.followers]: followers });
     if (leaderExit === 'cut off') this.#cutOff(leader);
     if (unanswered > 0) {
-      this.#note(`send ${counted(unanswered)} to node ${leader}, and do not wait`);
-      const sends = this.#send(leader, unanswered);
+      const id = ending.moment === 'tail' ? leader : contact;
+      this.#note(`send ${counted(unanswered)} to node ${id}, and do not wait`);
+      const sends = this.#send(id, unanswered);
       this.#unanswered = Promise.all(sends);
       await this.#within(IN_FLIGHT_MS, Promise.race(sends));
     }
@@ -228,13 +279,13 @@ export class Player implements Played {
       stored += outcomes.filter(Boolean).length;
       if (outcomes.includes(false)) await this.#target.module.failure.or(delay(POLL_MS));
     }
-    this.#note(`write ${counted(stored)}`, began);
+    this.#note(`write ${counted(stored)} through node ${id}`, began);
     if (stored < records) this.notTried.add(`a write of ${counted(records)} in a failover: the broker took too long`);
   }
 
-  async #works(ids: readonly number[]): Promise<boolean> {
+  async #works(ids: readonly number[], isHurried: boolean): Promise<boolean> {
     try {
-      await this.#untilAnswers(ids);
+      await this.#untilAnswers(ids, isHurried ? 1 : ids.length);
       return true;
     } catch (error) {
       const isBare = ids.length < this.#target.nodeIds.length;
@@ -245,11 +296,11 @@ export class Player implements Played {
     }
   }
 
-  /** Keeps one send in flight on each node, until each has acknowledged one. */
-  async #untilAnswers(ids: readonly number[]): Promise<void> {
+  /** Keeps one send in flight on each node, until `count` of them have acknowledged one. */
+  async #untilAnswers(ids: readonly number[], count = ids.length): Promise<void> {
     const waiting = new Set(ids);
     const busy = new Set<number>();
-    this.#note(`write a record through ${ids.length > 1 ? 'each of ' : ''}${named(ids)}`);
+    this.#note(`write a record through ${count < ids.length ? 'any' : 'each'} of ${named(ids)}`);
     await this.#target.until(
       () => `an acknowledgement from ${named([...waiting])}`,
       () => {
@@ -259,11 +310,13 @@ export class Player implements Played {
           busy.add(id);
           void this.#send(id, 1)[0]!.then((isAcknowledged) => (isAcknowledged ? waiting : busy).delete(id));
         }
-        return waiting.size === 0;
+        return ids.length - waiting.size >= count;
       },
     );
     for (const id of this.#target.nodeIds) {
+      if (waiting.has(id)) continue;
       if (ids.includes(id)) {
+        this.#unproven.delete(id);
         this.#due.delete(id);
         this.#controls.onPhase?.(id, undefined);
       } else if (!this.#due.has(id)) this.#due.set(id, 'catch-up');
@@ -276,6 +329,7 @@ export class Player implements Played {
     if (paused.length > 0) this.#note(`resume ${named(paused)}`);
     for (const id of down) {
       this.#down.delete(id);
+      this.#unproven.add(id);
       this.#controls.onPhase?.(id, this.#due.get(id) ?? 'recovery');
     }
     this.#controls.start(down);
@@ -305,7 +359,7 @@ export class Player implements Played {
       this.#down.add(id);
     }
     const pausing = this.#pause(paused);
-    const away = this.#target.nodeIds.filter((id) => !this.#running.includes(id));
+    const away = this.#target.nodeIds.filter((id) => !this.#running.includes(id) || this.#unproven.has(id));
     await Promise.all([
       pausing,
       killed.length > 0 && this.#controls.kill(killed, away, begin),

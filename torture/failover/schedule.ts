@@ -5,6 +5,9 @@
  * Random rounds seldom matter, since a healthy node repairs a loss before anyone sees it. So the generator follows what each node's log
  * holds in a cluster that keeps the rules of Raft, names the situations that a schedule brings about, and searches for one that has many
  * different ones. The broker decides who leads, so a schedule has roles, which the player (player.ts) gives to nodes as it goes.
+ *
+ * A step that every schedule takes hides the bugs that need its absence. So the seed decides each step, except for those without which a
+ * schedule cannot go on. docs/guides/replication-faults.md lists both kinds.
  */
 import { Prng } from '../../harness/prng.js';
 
@@ -26,6 +29,13 @@ export interface Ending {
 export interface Round {
   /** The roles that run in this round. The first gets the head start. */
   readonly members: readonly number[];
+  /** How the nodes leave that still run but are not members. */
+  readonly outsidersExit: 'kill' | 'pause' | 'cut off';
+  /**
+   * Whether the outsiders leave only after the returning members have caught up. No client connects or writes in between, so all logs
+   * then end at the same record.
+   */
+  readonly isHandover: boolean;
   /**
    * How the first member is helped to win an election. One that runs alone for a while campaigns in ever higher terms. One that is paused
    * until its timer is overdue campaigns first, in the very next term.
@@ -33,12 +43,20 @@ export interface Round {
   readonly headStart: 'none' | 'alone' | 'overdue';
   /** The role that goes to whichever member turns out to lead. */
   readonly leader: number;
+  /** Whether the round goes on after one acknowledgement, although a returning node may still be recovering or catching up. */
+  readonly isHurried: boolean;
+  /** Whether the consumers of the members read the schedule's records again. A later catch-up may repair what they would miss now. */
+  readonly rereads: boolean;
+  /** Whether the round's records, and its sends in flight, go through a follower. */
+  readonly isForwarded: boolean;
   /** How many records the majority stores. With none, the leader commits nothing in its own term. */
   readonly records: number;
   readonly ending: Ending;
   /** How many sends the round does not wait for. */
   readonly unanswered: number;
   readonly leaderExit: Exit;
+  /** How many records are sent, as the round ends, to each node that is paused. It finds them in its sockets when it wakes. */
+  readonly frozenSends: number;
 }
 
 /** What a schedule is made of. */
@@ -52,12 +70,15 @@ interface Aim {
   readonly records: readonly number[];
   /** Whether a round now and then stores `FAR_RECORDS`. */
   readonly hasLags?: boolean;
+  /** Whether every round waits for all its members. A kill while strace attaches would leave a gap in the trace. */
+  readonly isPatient?: boolean;
 }
 
 /** A node that has missed this many records needs several batches to catch up, or a snapshot. */
 export const FAR_RECORDS = 1000;
 const TAILS = [2, 60];
 const IN_FLIGHT = 8;
+const FROZEN_SENDS = [0, 3];
 /** The records with which the player waits for a majority and finds its leader. */
 const PROBES = 6;
 const MUTATIONS = 600;
@@ -80,7 +101,11 @@ const STOPS: readonly Ending[] = [
 export const AIMS = {
   'deposed-leader': {
     rounds: 7,
-    needs: ['a tail arrives late, and the next leader is away', 'a tail arrives late, and the next leader is present'],
+    needs: [
+      'a tail arrives late, and the next leader is away',
+      'a tail arrives late, and the next leader is present',
+      'a node that has caught up updates one that a kill took right after that',
+    ],
     endings: [QUIET, CUT_OFF],
     leaderExits: ['stay', 'kill', 'cut off'],
     records: [1, 20],
@@ -114,6 +139,11 @@ export const AIMS = {
       'acknowledged, followers kill, leader is replaced',
       'several nodes campaign at once',
       'the leader needs a node that is far behind',
+      'a node that has caught up updates one that a kill took before that',
+      'a node that has caught up updates one that a kill took right after that',
+      'a replaced leader wakes with old requests',
+      'a follower wakes with old requests',
+      'a round does not wait for a return from a kill',
     ],
     endings: [QUIET, ...KILLS, { moment: 'acknowledged', followers: 'pause', isLong: true }],
     leaderExits: ['stay', 'kill', 'pause'],
@@ -142,6 +172,7 @@ export const AIMS = {
     leaderExits: ['stay', 'kill'],
     records: [1],
     hasLags: true,
+    isPatient: true,
   },
 } satisfies Record<string, Aim>;
 
@@ -161,6 +192,14 @@ interface Replica {
   tail: number;
   /** Whether the others have adopted an older tail than its own, and have committed nothing since. It can still win (Raft, figure 8). */
   isRival: boolean;
+  /** How many records had been committed when its process last caught up; undefined if it has missed nothing. */
+  caughtUpAt: number | undefined;
+  /** Whether it left in a handover. */
+  hasHandedOver: boolean;
+  /** Whether it led its last round. */
+  hasLed: boolean;
+  /** Whether it was sent records while it was paused. */
+  hasOldRequests: boolean;
 }
 
 function standingOf({ missed, tail, isRival }: Replica): string {
@@ -169,8 +208,8 @@ function standingOf({ missed, tail, isRival }: Replica): string {
   return tail > missed ? 'longer but older' : 'diverged';
 }
 
-const waitsOf = ({ headStart, ending, records }: Round): number =>
-  [headStart !== 'none', ending.isLong, records === 0].filter(Boolean).length;
+const waitsOf = ({ headStart, isHandover, ending, records }: Round): number =>
+  [headStart !== 'none', isHandover, ending.isLong, records === 0].filter(Boolean).length;
 
 /** How the leader must leave, if the rest of its round decides that. */
 function forcedExitOf(ending: Ending, records: number): Exit | undefined {
@@ -184,8 +223,9 @@ type Situation = readonly [name: string, weight: number];
 
 /** The expected state of a cluster between two rounds. */
 class Forecast {
-  readonly #replicas: Replica[];
+  #replicas: Replica[];
   #last: Round | undefined;
+  #committed = 0;
   #tailsInARow = 0;
   /** Whether the last round replicated nothing. The clients of a node that has left sends unanswered would repeat them. */
   #wasIdle = false;
@@ -199,7 +239,21 @@ class Forecast {
       missed: 0,
       tail: 0,
       isRival: false,
+      caughtUpAt: undefined,
+      hasHandedOver: false,
+      hasLed: false,
+      hasOldRequests: false,
     }));
+  }
+
+  copy(): Forecast {
+    const copy = new Forecast(0);
+    copy.#replicas = this.#replicas.map((replica) => ({ ...replica }));
+    copy.#last = this.#last;
+    copy.#committed = this.#committed;
+    copy.#tailsInARow = this.#tailsInARow;
+    copy.#wasIdle = this.#wasIdle;
+    return copy;
   }
 
   get #hasLeader(): boolean {
@@ -211,14 +265,16 @@ class Forecast {
     const replicas = this.#replicas;
     const roles = replicas.map((_, role) => role);
     // The first round may leave out nodes that run.
-    const members = roles.filter((role) => replicas[role]!.exit === 'stay' && (this.#last !== undefined || role === 0));
-    const isAnyRunning = members.length > 0;
-    const size = random.chance(0.3) ? roles.length : (roles.length >> 1) + 1;
+    const running = roles.filter((role) => replicas[role]!.exit === 'stay' && (this.#last !== undefined || role === 0));
+    const outsider = this.#last && running.length > 0 && random.chance(0.35) ? random.pick(running) : undefined;
+    const members = running.filter((role) => role !== outsider);
+    const isAnyRunning = running.length > 0;
+    const size = outsider === undefined && random.chance(0.3) ? roles.length : (roles.length >> 1) + 1;
     // More often than not, the last leader is the last to return, and a node with a tail is the first.
     const [shunsLeader, favorsTails] = [random.chance(0.6), random.chance(0.6)];
     const turnOf = (role: number): number =>
       shunsLeader && role === this.#last?.leader ? 2 : favorsTails && replicas[role]!.tail > 0 ? -1 : random.next();
-    const away = roles.filter((role) => !members.includes(role)).map((role) => ({ role, turn: turnOf(role) }));
+    const away = roles.filter((role) => !running.includes(role)).map((role) => ({ role, turn: turnOf(role) }));
     for (const { role } of away.sort((a, b) => a.turn - b.turn)) if (members.length < size) members.push(role);
     const isLag = aim.hasLags && random.chance(0.1);
     // A round without records must know who wins, since a record that finds the leader by way of a follower would be committed.
@@ -228,11 +284,31 @@ class Forecast {
     const records = isLag ? FAR_RECORDS : random.pick(aim.records) || Number(!isWinnerKnown);
     const helps = records === 0 || (random.chance(0.6) && !isAnyRunning);
     const headStart = !helps ? 'none' : replicas[members[0]!]!.roundsAway > 0 ? 'alone' : 'overdue';
-    const leader = this.#hasLeader ? (this.#last?.leader ?? 0) : this.#fittestOf(members);
+    const keepsLeader = this.#hasLeader && members.includes(this.#last?.leader ?? 0);
+    const leader = keepsLeader ? (this.#last?.leader ?? 0) : this.#fittestOf(members);
     const ending = records === 0 ? VANISHING : random.pick(aim.endings);
     const unanswered = { acknowledged: 0, 'in-flight': IN_FLIGHT, tail: random.pick(TAILS) }[ending.moment];
     const leaderExit = forcedExitOf(ending, records) ?? random.pick(aim.leaderExits);
-    return { members, headStart, leader, records, ending, unanswered, leaderExit };
+    const isAnyReturning = members.some((role) => replicas[role]!.exit !== 'stay');
+    const isHandover = outsider !== undefined && isAnyReturning && this.#hasLeader && random.chance(0.6);
+    // A program need not handle a signal to stop while it starts.
+    const mayHurry = isAnyReturning && 2 * running.length > roles.length && leaderExit !== 'stop' && !aim.isPatient;
+    const outsidersExits = aim.leaderExits.filter((exit) => exit !== 'stay' && exit !== 'stop');
+    return {
+      members,
+      outsidersExit: outsidersExits.length > 0 ? random.pick(outsidersExits) : 'kill',
+      isHandover,
+      headStart,
+      leader,
+      isHurried: mayHurry && !isHandover && random.chance(0.3),
+      rereads: records > 0 && random.chance(0.6),
+      isForwarded: records > 0 && random.chance(0.2),
+      records,
+      ending,
+      unanswered,
+      leaderExit,
+      frozenSends: random.pick(FROZEN_SENDS),
+    };
   }
 
   #fittestOf(members: readonly number[]): number {
@@ -244,13 +320,48 @@ class Forecast {
   }
 
   /** What a round's beginning puts to the test. The heavier a situation, the more rules of Raft depend on it. */
-  situationsOf({ members, headStart }: Round): Situation[] {
+  situationsOf(round: Round): Situation[] {
     if (this.#last === undefined) return [];
-    const { ending, leader } = this.#last;
+    const { members, outsidersExit, isHandover, isHurried } = round;
+    const outsider = this.#replicas.find(({ exit }, role) => exit === 'stay' && !members.includes(role));
+    const returning = members.map((role) => this.#replicas[role]!).filter(({ exit }) => exit !== 'stay');
+    // A hurried round may end before a returning node has done anything.
+    if (isHurried) return returning.map(({ exit }) => [`a round does not wait for a return from a ${exit}`, 3]);
+    if (outsider === undefined)
+      return [...this.#successionsOf(round, this.#last), ...this.#returnsOf(round, returning)];
+    const leaves = `a ${outsider.hasLed ? 'leader' : 'follower'} leaves alone by a ${outsidersExit}`;
+    return [[isHandover ? `${leaves}, after a handover` : leaves, 3], ...this.#returnsOf(round, returning)];
+  }
+
+  /** What the returning nodes bring along, and who updates them. */
+  #returnsOf({ leader, rereads }: Round, returning: readonly Replica[]): Situation[] {
+    // What a node has fetched takes another path into its log than what it has followed, and must be passed on all the same.
+    const { caughtUpAt } = this.#replicas[leader]!;
+    const passesOn = caughtUpAt !== undefined && rereads;
+    return returning.flatMap(({ exit, missed, tail, hasHandedOver, hasLed, hasOldRequests }): Situation[] => {
+      const found: Situation[] = [];
+      if (hasOldRequests) {
+        const who = !hasLed ? 'a follower' : missed > 0 ? 'a replaced leader' : 'a leader';
+        found.push([`${who} wakes with old requests`, 4]);
+      }
+      if (passesOn && missed > 0 && missed < FAR_RECORDS && tail === 0) {
+        const leftAt = this.#committed - missed;
+        const when =
+          leftAt > caughtUpAt ? 'long after' : leftAt === caughtUpAt && hasHandedOver ? 'right after' : 'before';
+        found.push([`a node that has caught up updates one that a ${exit} took ${when} that`, 5]);
+      }
+      return found;
+    });
+  }
+
+  /** How a round follows upon the ending of the last one. */
+  #successionsOf({ members, headStart }: Round, last: Round): Situation[] {
+    const { ending, leader } = last;
     const present = members.map((role) => this.#replicas[role]!);
     const absent = this.#replicas.filter((replica) => !present.includes(replica));
     const returning = present.filter(({ exit }) => exit !== 'stay');
-    const ended = `${ending.moment}, followers ${ending.followers}${ending.isLong ? ' for long' : ''}`;
+    const manner = `${last.isHurried ? 'hurried, ' : ''}${last.isForwarded ? 'forwarded, ' : ''}`;
+    const ended = `${manner}${ending.moment}, followers ${ending.followers}${ending.isLong ? ' for long' : ''}`;
     const fate = this.#hasLeader ? 'stays' : members.includes(leader) ? 'returns' : 'is replaced';
     const first = standingOf(present[0]!);
     const found: Situation[] = [
@@ -283,16 +394,17 @@ class Forecast {
     )
       found.push(['a current node misses an election', 8]);
     const overdue = returning.filter(({ exit }) => exit === 'pause' && ending.isLong && ending.followers === 'pause');
-    if (overdue.length > 1 && headStart === 'none' && this.#last.leaderExit === 'kill')
+    if (overdue.length > 1 && headStart === 'none' && last.leaderExit === 'kill')
       found.push(['several nodes campaign at once', 8]);
     return found;
   }
 
   apply(round: Round): void {
-    const { members, leader, records, ending, unanswered, leaderExit } = round;
+    const { members, leader, records, ending, unanswered, leaderExit, frozenSends } = round;
     const adoptsTail = members.some((role) => standingOf(this.#replicas[role]!) === 'ahead');
     const isIdle = records === 0 && members.every((role) => this.#replicas[role]!.unanswered === 0);
     const followersExit = ending.followers === 'vanish' ? 'kill' : ending.followers;
+    const committed = records > 0 ? records + PROBES : 0;
     for (const [role, replica] of this.#replicas.entries()) {
       if (members.includes(role)) {
         const exit = role === leader ? leaderExit : followersExit;
@@ -306,18 +418,30 @@ class Forecast {
           missed: 0,
           tail,
           isRival: false,
+          caughtUpAt:
+            exit === 'kill' || exit === 'stop' ? undefined : replica.missed > 0 ? this.#committed : replica.caughtUpAt,
+          hasHandedOver: false,
+          hasLed: role === leader,
+          hasOldRequests: exit === 'pause' && frozenSends > 0,
         };
         continue;
       }
-      if (replica.exit === 'stay') replica.exit = 'kill';
+      if (replica.exit === 'stay') {
+        replica.exit = round.outsidersExit;
+        replica.hasHandedOver = round.isHandover;
+        if (round.isHandover) replica.tail = 0;
+      }
+      if (replica.exit === 'kill') replica.caughtUpAt = undefined;
+      replica.hasOldRequests ||= replica.exit === 'pause' && frozenSends > 0;
       replica.isRival = records === 0 && adoptsTail && replica.roundsAway === 0 && this.#wasIdle;
       replica.isRival &&= replica.tail > 0;
-      replica.missed += records > 0 ? records + PROBES : 0;
+      replica.missed += committed;
       replica.roundsAway++;
       replica.waits += waitsOf(round);
     }
     this.#tailsInARow =
       this.#replicas[leader]!.tail > 0 && leaderExit !== 'stay' ? Math.min(3, this.#tailsInARow + 1) : 0;
+    this.#committed += committed;
     this.#wasIdle = isIdle;
     this.#last = round;
   }
@@ -352,6 +476,17 @@ function scheduleFrom(aim: Aim, nodes: number, seeds: readonly number[]): Schedu
   return { rounds, situations: [...times.keys()], score };
 }
 
+/** Whether rounds that follow upon a forecast bring about one of these situations. */
+function bringsAbout(wanted: readonly string[], aim: Aim, before: Forecast, seeds: readonly number[]): boolean {
+  const forecast = before.copy();
+  return seeds.some((seed) => {
+    const round = forecast.draw(aim, new Prng(seed));
+    const situations = forecast.situationsOf(round);
+    forecast.apply(round);
+    return situations.some(([name]) => wanted.includes(name));
+  });
+}
+
 /** Climbs from a random schedule to a good one by drawing a few neighboring rounds anew, appends what it still needs, and climbs on. */
 export function generateSchedule(name: AimName, nodes: number, seed: number): Schedule {
   const aim: Aim = AIMS[name];
@@ -374,9 +509,16 @@ export function generateSchedule(name: AimName, nodes: number, seed: number): Sc
     }
   };
   climb();
-  for (let i = 0; i < EXTENSIONS_MAX && !aim.needs.every((need) => best.situations.includes(need)); i++) {
+  for (let tries = 0; tries < EXTENSIONS_MAX; ) {
+    const missing = aim.needs.filter((need) => !best.situations.includes(need));
+    if (missing.length === 0) break;
     // The last round is drawn anew as well, since nothing has depended on its ending so far.
-    adopt([...seeds.slice(0, -1), ...draw(2 + random.below(4))], NEEDED_WEIGHT / 2);
+    const forecast = new Forecast(nodes);
+    for (const round of best.rounds.slice(0, -1)) forecast.apply(round);
+    for (const unextended = best; best === unextended && tries < EXTENSIONS_MAX; tries++) {
+      const more = draw(2 + random.below(4));
+      if (bringsAbout(missing, aim, forecast, more)) adopt([...seeds.slice(0, -1), ...more], NEEDED_WEIGHT / 2);
+    }
   }
   climb();
   return best;

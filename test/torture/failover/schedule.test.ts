@@ -19,14 +19,26 @@ test.for(Object.keys(AIMS))('every schedule of %s has what it needs, and a major
 test('a round without records has no member that wakes from a pause, since that may have read more than the schedule expects', () => {
   for (let seed = 1; seed <= 3; seed++) {
     const paused = new Set();
-    for (const { members, leader, records, ending, leaderExit } of generateSchedule('lone-leader', 3, seed).rounds) {
+    const running = new Set();
+    for (const round of generateSchedule('lone-leader', 3, seed).rounds) {
+      const { members, outsidersExit, leader, records, ending, leaderExit } = round;
       if (records === 0) expect(members.filter((role) => paused.has(role))).toEqual([]);
+      for (const role of running) if (outsidersExit === 'pause') paused.add(role);
+      running.clear();
       for (const role of members) {
-        if ((role === leader ? leaderExit : ending.followers) === 'pause') paused.add(role);
+        const exit = role === leader ? leaderExit : ending.followers;
+        if (exit === 'stay') running.add(role);
+        if (exit === 'pause') paused.add(role);
         else paused.delete(role);
       }
     }
   }
+});
+
+test('the seed decides each step that a schedule can do without', () => {
+  const rounds = [1, 2, 3, 4].flatMap((seed) => generateSchedule('stale-node', 3, seed).rounds);
+  for (const step of ['outsidersExit', 'isHandover', 'isHurried', 'rereads', 'isForwarded', 'frozenSends'] as const)
+    expect(new Set(rounds.map((round) => round[step])).size, step).toBe(2);
 });
 
 test('the seed fixes a schedule', () => {
