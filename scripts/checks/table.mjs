@@ -909,6 +909,12 @@ const REAL_PROCESSES = tier(
       needs: ['python3', 'go'],
     },
     {
+      name: 'zookeeper',
+      about: 'the losses that the torture tool has found in ZooKeeper occur without the tool',
+      run: 'node test/torture/zookeeper/run.mjs',
+      needs: ['java', 'mvn'],
+    },
+    {
       name: 'planted:all',
       about: 'the torture tool finds every planted bug, of one node and of three',
       run: ['node test/torture/planted/run.mjs replicated', 'node test/torture/planted/run.mjs'],
