@@ -192,7 +192,7 @@ interface Replica {
   tail: number;
   /** Whether the others have adopted an older tail than its own, and have committed nothing since. It can still win (Raft, figure 8). */
   isRival: boolean;
-  /** How many records had been committed when its process last caught up; undefined if it has missed nothing. */
+  /** How many records had been committed when its process last fetched those that it had missed. A snapshot does not count. */
   caughtUpAt: number | undefined;
   /** Whether it left in a handover. */
   hasHandedOver: boolean;
@@ -311,6 +311,13 @@ class Forecast {
     };
   }
 
+  /** Whether more members can win a round's election than any majority must have. The roles may then go to other nodes than expected. */
+  #isOpen({ members, leader }: Round): boolean {
+    if (this.#hasLeader && leader === this.#last?.leader) return false;
+    const { length } = this.#replicas;
+    return members.filter((role) => this.#replicas[role]!.missed === 0).length > 2 - (length % 2);
+  }
+
   #fittestOf(members: readonly number[]): number {
     const fitness = (role: number): number => {
       const { missed, tail, isRival } = this.#replicas[role]!;
@@ -334,10 +341,10 @@ class Forecast {
   }
 
   /** What the returning nodes bring along, and who updates them. */
-  #returnsOf({ leader, rereads }: Round, returning: readonly Replica[]): Situation[] {
+  #returnsOf(round: Round, returning: readonly Replica[]): Situation[] {
     // What a node has fetched takes another path into its log than what it has followed, and must be passed on all the same.
-    const { caughtUpAt } = this.#replicas[leader]!;
-    const passesOn = caughtUpAt !== undefined && rereads;
+    const { caughtUpAt } = this.#replicas[round.leader]!;
+    const passesOn = caughtUpAt !== undefined && round.rereads && !this.#isOpen(round);
     return returning.flatMap(({ exit, missed, tail, hasHandedOver, hasLed, hasOldRequests }): Situation[] => {
       const found: Situation[] = [];
       if (hasOldRequests) {
@@ -404,12 +411,15 @@ class Forecast {
     const adoptsTail = members.some((role) => standingOf(this.#replicas[role]!) === 'ahead');
     const isIdle = records === 0 && members.every((role) => this.#replicas[role]!.unanswered === 0);
     const followersExit = ending.followers === 'vanish' ? 'kill' : ending.followers;
+    const isOpen = this.#isOpen(round);
     const committed = records > 0 ? records + PROBES : 0;
     for (const [role, replica] of this.#replicas.entries()) {
       if (members.includes(role)) {
         const exit = role === leader ? leaderExit : followersExit;
         // A paused follower gets the tail when it wakes.
         const tail = role === leader && ending.moment === 'tail' && followersExit !== 'pause' ? unanswered : 0;
+        const fetchedAt = standingOf(replica) === 'behind' ? this.#committed : undefined;
+        const caughtUpAt = replica.missed > 0 ? fetchedAt : replica.caughtUpAt;
         this.#replicas[role] = {
           exit,
           roundsAway: 0,
@@ -418,8 +428,7 @@ class Forecast {
           missed: 0,
           tail,
           isRival: false,
-          caughtUpAt:
-            exit === 'kill' || exit === 'stop' ? undefined : replica.missed > 0 ? this.#committed : replica.caughtUpAt,
+          caughtUpAt: isOpen || exit === 'kill' || exit === 'stop' ? undefined : caughtUpAt,
           hasHandedOver: false,
           hasLed: role === leader,
           hasOldRequests: exit === 'pause' && frozenSends > 0,
