@@ -120,9 +120,9 @@ const JOBS: TableDefinition = {
 const STREAMS: TableDefinition = {
   name: 'streams',
   heading: 'Many small streams',
-  minutes: 3,
+  minutes: 4,
   servers: [nats.server!, redis.server!],
-  runs: [{ program: 'measure', words: 'streams --streams 25000 --idle-s 8', trial: '--idle-s 0' }],
+  runs: [{ program: 'measure', words: 'streams', trial: '--streams 50000 --idle-s 0' }],
   findings([printed]) {
     // The program prints a line that names a system, and then an indented line with a label and a figure for each row.
     const systems = printed!.split(/^(?=\w+: )/m).filter((text) => /^\w+: /.test(text));
