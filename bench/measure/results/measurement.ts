@@ -47,7 +47,10 @@ async function untilIdle(): Promise<void> {
   throw new Error('other programs keep the machine busy; end them, and measure this table again');
 }
 
-/** A program that misses a target exits with 1 too. Its result file, which it writes last, tells that from a failure. */
+/**
+ * A program of `npm run measure` exits with 1 both if it fails and if it misses a target. Its result file, which it writes last, tells
+ * these apart. The benchmark writes a report even if it is interrupted, so it must exit with 0.
+ */
 async function outputOf(run: Run, isTrial: boolean, file: string, path: string): Promise<string> {
   const program =
     run.program === 'varve' ? [compiled('src/cli/main.js')] : [...process.execArgv, compiled('bench/measure/main.js')];
@@ -63,6 +66,7 @@ async function outputOf(run: Run, isTrial: boolean, file: string, path: string):
   child.stdout.on('data', (chunk: Buffer) => printed.push(chunk)).pipe(process.stderr, { end: false });
   const [code, signal] = (await once(child, 'close')) as [number | null, string | null];
   if (run.output === undefined && code === 0) writeFileSync(file, Buffer.concat(printed));
-  if (!existsSync(file)) throw new Error(`"${words.join(' ')}" ended with ${code ?? signal}, and left no result`);
+  const isComplete = existsSync(file) && (code === 0 || (code === 1 && run.program === 'measure'));
+  if (!isComplete) throw new Error(`"${words.join(' ')}" ended with ${code ?? signal}, and left no complete result`);
   return readFileSync(file, 'utf8');
 }
