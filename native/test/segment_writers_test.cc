@@ -142,6 +142,20 @@ TEST_CASE("short appends need no system call, except where the kernel may have r
   passes_read_ahead();
 }
 
+TEST_CASE("after preallocated space was released, appends use pwrite until they have passed the hole") {
+  Traced traced(SegmentWriter::cheaper);
+  REQUIRE(traced.append(1000) == TraceKind::store);
+  traced.touch_ahead();
+  const uint64_t hole_to = traced.segment->allocated_bytes();
+  REQUIRE(traced.segment->release_ahead());
+  CHECK(!traced.segment->sync(traced.segment->size(), kNoPause));
+  while (traced.segment->allocated_bytes() < hole_to) {
+    const TraceKind kind = traced.append(1000);
+    if (traced.segment->allocated_bytes() < hole_to) REQUIRE(kind == TraceKind::write);
+  }
+  CHECK(traced.append(1000) == TraceKind::store);
+}
+
 TEST_CASE("a slow segment preallocates as much as a fast one, but prefaults few pages") {
   for (const bool is_slow : {true, false}) {
     Traced traced(SegmentWriter::cheaper);

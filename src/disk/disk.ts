@@ -216,7 +216,8 @@ export interface SegmentFile {
   /** Asks the background thread to preallocate and prefault this many bytes after `size`. */
   prepare(bytes: number): void;
   /**
-   * Frees what was preallocated, except for the next 64 KiB. Unlike after `releaseTail`, appends go on, and allocate it again.
+   * Frees what was preallocated, except for the next 64 KiB and a tail that `keepTail` has kept. Unlike after `releaseTail`, appends
+   * go on, and allocate it again.
    * @returns whether there was any
    */
   releaseAhead(): boolean;

@@ -23,7 +23,7 @@ import { CommitQueue } from '../log/partition/commit-queue.js';
 import { Compactor } from './compactor.js';
 import { JOURNAL_DIRECTORY, writeCleanMark } from './recovery/data-directory.js';
 import { DiskSpace, outOfDescriptors } from './disk-space.js';
-import type { Log } from '../log/log.js';
+import type { Log, OwnLog } from '../log/log.js';
 import { checkAccepting, type LogHost, type SpaceClaim } from '../log/partition/log-host.js';
 import { type LogName, LogRegistry, type OpenLogOptions } from './log-registry.js';
 import type { StoreOptions } from '../log/options.js';
@@ -306,7 +306,7 @@ export class Store {
   }
 
   /** Like `openLog`, for Varve's own code. Its type has the members that the released `Log` must leave optional. @internal */
-  openOwnLog(topic: string, partition: number, options: OpenLogOptions): Promise<Required<Log>> {
+  openOwnLog(topic: string, partition: number, options: OpenLogOptions): Promise<OwnLog> {
     return this.#registry.open(topic, partition, options);
   }
 
@@ -406,9 +406,6 @@ export class Store {
       const sizes = { journalFileBytes: this.#plan.journalFileBytes, reserveBytes: space.wholeBytes, logBytes };
       return { ...sizes, storesOnDisk: this.storesOnDisk, lacksSpace, lacksReserve: lacksSpace && space.isSpent };
     });
-    // Queues and tables refuse writes on a low disk themselves, so no append would run out of space and cause the segments' preallocation
-    // to be freed. It is freed here, and the next check sees the result.
-    if (room.level !== 'ample') this.#releaseAhead();
     const { journalFileBytes } = this.#plan;
     const before = this.#journalMaxBytes;
     this.#journalMaxBytes = journalLimit({ ...this.options, journalFileBytes }, room.totalBytes / this.storesOnDisk);
@@ -464,6 +461,8 @@ export class Store {
       for (const log of this.#registry.logs.values()) log.expireProducers();
       this.producerMemory.evict();
       this.#shrink();
+      // Queues and tables refuse writes on a low disk themselves, so no append would run out of space and have preallocation freed.
+      if (this.#space.headroom.level !== 'ample') this.#releaseAhead();
       const hasLeftFile = this.#plan.isAdaptive && this.#checkpointer.holdsOldFiles;
       if (this.#rollOldSegments() || !this.#checkpointer.isIdle || hasLeftFile) this.#queueCheckpoint();
       else this.#compactor.look();
@@ -498,7 +497,8 @@ export class Store {
    * @returns whether there were any
    */
   #releaseUnused(): boolean {
-    if (this.#refusal !== undefined) return false;
+    // A closing store's journal may still need the space that a segment has taken from it.
+    if (this.#refusal !== undefined) return this.#failed === undefined && this.#releaseAhead();
     try {
       const spares = this.#plan.needsSpares ? [] : this.#plan.takeSpares(0);
       for (const path of spares) this.#runtime.disk.dropFile(path);

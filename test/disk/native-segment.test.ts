@@ -251,7 +251,12 @@ test('preallocated space that was kept for live views is not freed', async () =>
   await segment.sync();
   segment.close();
   const again = disk.openSegment('s.log', { reserveBytes: 4 * MIB, size: 10, writable: true, keepTail: true });
-  expect(again.releaseAhead()).toBe(false);
+  again.append(Buffer.from('x'), 0, 1);
+  again.prepare(3 * MIB);
+  await expect.poll(async () => (await stat(join(root, 's.log'))).size).toBeGreaterThan(3 * MIB);
+  // Only the space after the kept tail is freed.
+  expect(again.releaseAhead()).toBe(true);
+  expect((await stat(join(root, 's.log'))).blocks * 512).toBeLessThan(2 * MIB);
   await again.releaseTail();
   expect(view.equals(bytes)).toBe(true);
   expect((await stat(join(root, 's.log'))).blocks * 512).toBeGreaterThanOrEqual(MIB);

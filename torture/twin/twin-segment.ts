@@ -37,6 +37,7 @@ export class TwinSegment implements SegmentFile {
   readonly #onClose: (segment: TwinSegment) => void;
   readonly #writable: boolean;
   readonly #hasKeptTail: boolean;
+  readonly #keptTailTo: number;
   syncedBytes: number;
   #size: number;
   #allocated: number;
@@ -56,6 +57,7 @@ export class TwinSegment implements SegmentFile {
     this.#onClose = parts.onClose;
     this.#writable = parts.writable;
     this.#hasKeptTail = parts.hasKeptTail;
+    this.#keptTailTo = parts.hasKeptTail ? roundUp(parts.file.size) : 0;
     this.#size = parts.size;
     this.syncedBytes = parts.size;
     this.#allocated = parts.size;
@@ -140,9 +142,9 @@ export class TwinSegment implements SegmentFile {
 
   releaseAhead(): boolean {
     if (this.#closed || this.#process.isDead) return false;
-    if (!this.#writable || this.#hasKeptTail || this.#process.health.failure !== undefined) return false;
+    if (!this.#writable || this.#process.health.failure !== undefined) return false;
     this.#prepareTarget = 0;
-    const kept = roundUp(this.#size + MIN_CHUNK_BYTES);
+    const kept = Math.max(this.#keptTailTo, roundUp(this.#size + MIN_CHUNK_BYTES));
     if (this.#allocated <= kept) return false;
     this.file.release(kept);
     this.#allocated = kept;

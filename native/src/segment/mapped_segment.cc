@@ -174,6 +174,10 @@ std::optional<Failure> MappedSegment::open_writable(std::string path, uint64_t r
     }
   }
   segment->has_kept_tail_ = present > size && tail == Tail::keep;
+  if (segment->has_kept_tail_) {
+    segment->kept_tail_to_ = round_up(present, page_bytes());
+    if (has_holes(file)) segment->hole_to_.store(present, std::memory_order_relaxed);
+  }
   if (auto failure = segment->map_writable(std::move(file), size)) return failure;
   out = std::move(segment);
   return std::nullopt;
@@ -381,17 +385,21 @@ std::optional<Failure> MappedSegment::store(const uint8_t* source, size_t length
   size_t call_from_bytes = is_scattered ? kScatteredBytes : kCallFromBytes;
   // Where the kernel has read ahead, writing a few bytes through the mapping may dirty a whole large folio.
   if (size_ >= kMinChunkBytes) call_from_bytes = size_ < large_folios_to_.load(std::memory_order_relaxed) ? 0 : kSlowLogBytes;
-  if (is_written_by_call(length, is_flushed ? 0 : call_from_bytes)) {
+  if (is_before_hole() || is_written_by_call(length, is_flushed ? 0 : call_from_bytes)) {
     const auto failure = file_.use(file);
     if (!failure) return write(file.descriptor(), source, length);
     // If the file cannot be opened, the append can go through the mapping, which needs no descriptor.
-    if (writer_ == SegmentWriter::pwrite) return failure;
+    if (writer_ == SegmentWriter::pwrite || is_before_hole()) return failure;
   }
   std::memcpy(base_ + size_, source, length);
   if (Trace* const trace = this->trace()) trace->stored(path_, size_, source, length);
   note_mapped_write(path_, size_, length);
   return std::nullopt;
 }
+
+// A large folio may span the allocated space and the hole after it. A store through the mapping reserves blocks for the whole folio,
+// and raises SIGBUS if the disk is full, whereas pwrite needs only the blocks that it writes.
+bool MappedSegment::is_before_hole() const { return allocated_bytes() < hole_to_.load(std::memory_order_relaxed); }
 
 bool MappedSegment::is_written_by_call(size_t length, size_t from_bytes) const {
   if (writer_ != SegmentWriter::cheaper) return writer_ == SegmentWriter::pwrite;
@@ -436,7 +444,8 @@ uint64_t MappedSegment::room_ahead() {
 void MappedSegment::prepare(uint64_t from) {
   prepare_posted_.store(false, std::memory_order_release);
   const uint64_t target = std::min(prepare_target_.load(std::memory_order_acquire), allocated_bytes() + room_ahead());
-  while (allocated_bytes() < target) {
+  // `release_ahead` withdraws the target, and this job must then not take the freed space back.
+  while (allocated_bytes() < std::min(target, prepare_target_.load(std::memory_order_acquire))) {
     if (grow(std::min(target, allocated_bytes() + kMaxChunkBytes))) return;
   }
   if (writer_ == SegmentWriter::pwrite) return;
@@ -450,25 +459,25 @@ void MappedSegment::prepare(uint64_t from) {
     if (writer_ == SegmentWriter::cheaper && !touches_.load(std::memory_order_relaxed)) return;
     const uint64_t bytes = std::min(kPopulatePieceBytes, round_up(to - at, page_bytes()));
     // After `release_ahead`, prefaulting would take the freed blocks back.
-    if (at + bytes > round_up(allocated_bytes(), page_bytes())) return;
+    if (is_before_hole() || at + bytes > round_up(allocated_bytes(), page_bytes())) return;
     if (madvise(base_ + at, bytes, MADV_POPULATE_WRITE) != 0) return;
     touched_to_.store(at + bytes, std::memory_order_relaxed);
   }
 }
 
 bool MappedSegment::release_ahead() {
-  if (!writable_ || has_kept_tail_ || context_->health().failed()) return false;
-  // A `prepare` job that has not started yet must not take the space again.
+  if (!writable_ || context_->health().failed()) return false;
   prepare_target_.store(0, std::memory_order_release);
-  const uint64_t kept = round_up(size_ + kMinChunkBytes, page_bytes());
-  if (allocated_bytes() <= kept) return false;
+  const uint64_t kept = std::max(kept_tail_to_, round_up(size_ + kMinChunkBytes, page_bytes()));
   const std::lock_guard grow_lock(grow_mutex_);
-  const std::lock_guard populate_lock(populate_mutex_);
   const uint64_t to = allocated_bytes();
+  if (to <= kept) return false;
+  const std::lock_guard populate_lock(populate_mutex_);
   PooledFile::Use file;
   if (file_.use(file)) return false;
   // A call that fails may have freed a part, so the whole range must be allocated again before it is written.
   const int error = release_blocks(file.descriptor(), kept, to);
+  hole_to_.store(std::max(to, hole_to_.load(std::memory_order_relaxed)), std::memory_order_relaxed);
   allocated_.store(kept, std::memory_order_release);
   context_->shrunk(to - kept);
   touched_to_.store(std::min(kept, touched_to_.load(std::memory_order_relaxed)), std::memory_order_relaxed);

@@ -134,8 +134,8 @@ class MappedSegment {
   // ignored, since the append will meet them again.
   void prepare(uint64_t from);
 
-  // Frees the space that was preallocated beyond the next kMinChunkBytes, and returns whether there was any. Appends go on, and
-  // preallocation starts small again. Only the appending thread may call it.
+  // Frees the space that was preallocated beyond the next kMinChunkBytes and beyond a kept tail, and returns whether there was any.
+  // Appends go on, and preallocation starts small again. Only the appending thread may call it.
   bool release_ahead();
 
   // Declares that nothing more is appended. `release_tail` may follow, on any thread.
@@ -205,6 +205,7 @@ class MappedSegment {
   std::optional<Failure> grow(uint64_t required);
   std::optional<Failure> store(const uint8_t* source, size_t length);
   bool is_written_by_call(size_t length, size_t from_bytes) const;
+  bool is_before_hole() const;
   std::optional<Failure> write(const FileDescriptor& file, const uint8_t* source, size_t length);
   std::optional<Failure> extend_view(uint64_t to);
   std::optional<Failure> write_back_paced(uint64_t to, uint64_t piece_bytes, const Pause& pause);
@@ -228,6 +229,8 @@ class MappedSegment {
   std::atomic<bool> closed_{false};
   std::atomic<bool> ended_{false};
   bool has_kept_tail_ = false;  // opened with Tail::keep, so an older mapping may show the bytes beyond the size
+  uint64_t kept_tail_to_ = 0;   // where those bytes end
+  std::atomic<uint64_t> hole_to_{0};  // the file may have a hole from allocated_ up to here
   int guard_slot_ = -1;
   uint64_t size_ = 0;
 

@@ -146,6 +146,20 @@ describe.each(['ext4', 'xfs'])('on %s', (type) => {
     return simulate(type, burst, { options: { directFlushBytes: 0, journalFileBytes: MIB } });
   });
 
+  test('a store that closes during such a burst stores every append that it has accepted', async () => {
+    for (let afterMs = 0, isDone = false; !isDone; afterMs += 1 + afterMs) {
+      const burst = async (host) => {
+        host.leave(3_178_496);
+        const appends = Promise.all(Array.from({ length: 13 }, () => codeOf(host.append(600_000))));
+        isDone = await Promise.race([appends.then(() => true), host.sleep(afterMs).then(() => false)]);
+        await host.stop('close');
+        expect(['ok', 'DISK_FULL', 'CLOSED']).toEqual(expect.arrayContaining([...new Set(await appends)]));
+        await host.open();
+      };
+      await simulate(type, burst, { options: { directFlushBytes: 0, journalFileBytes: MIB } });
+    }
+  });
+
   // A new store has no spare journal file, so the burst's group must take a new one and then lengthen it.
   test.each(isAll ? Array.from({ length: 56 }, (_, i) => 2048 + 128 * i) : [4736, 7040])(
     'a burst onto %i KiB ends in a new store, and so does the deletion behind it',
