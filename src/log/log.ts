@@ -367,8 +367,8 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
    * @internal
    */
   retentionPoint(): number;
-  // The next members are optional because programs pass their own `Log` to `runMachine`. A store's logs are `Required<Log>`, and
-  // Varve's code takes that type wherever it needs one of them.
+  // The next members are optional because programs pass their own `Log` to `runMachine`. A store's logs have the type `OwnLog`, and
+  // Varve's code takes it wherever it needs one of them.
   /** The log's segments with their times, oldest first. @internal */
   readonly timedSegments?: readonly TimedSegment[];
   /** The time at which ages are judged: now, or earlier while the clock may be ahead. @internal */
@@ -492,4 +492,15 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
    * @throws VarveError DISK_FULL: closed but not deleted; retry here or with `Store.deleteLog`. DISK_FAILED, CLOSED
    */
   delete(): Promise<void>;
+}
+
+/**
+ * A log of one of Varve's own stores, which has every member. Three are declared again, since `Required` would take `undefined` out of
+ * their types in a program that is compiled without `exactOptionalPropertyTypes`.
+ * @internal
+ */
+export interface OwnLog extends Required<Omit<Log, 'acceptedNow' | 'remote' | 'compactionLimits'>> {
+  readonly acceptedNow: number | undefined;
+  readonly remote: string | undefined;
+  compactionLimits: CompactionLimits | undefined;
 }

@@ -5,7 +5,7 @@
 import { buggify } from '../diagnostics/buggify.js';
 import { type Environment, sleep, turn } from '../system/environment.js';
 import { VarveError } from '../errors/errors.js';
-import type { Log } from '../log/log.js';
+import type { OwnLog } from '../log/log.js';
 import type { RunningMachine } from '../machine/running-machine.js';
 import { ValueWriter } from '../machine/values.js';
 import { shown } from '../errors/shown.js';
@@ -50,7 +50,7 @@ export interface ReclaimerHost {
   readonly segmentBytes: number;
   /** Whether segments follow the size of the data, up to `segmentBytes`. */
   readonly growsSegments: boolean;
-  readonly log: Pick<Required<Log>, 'start' | 'sizeBytes' | 'limitSegments'>;
+  readonly log: Pick<OwnLog, 'start' | 'sizeBytes' | 'limitSegments'>;
   /** Whether every replica's code knows `PACKED_VERSION`. */
   mayUpgrade(feature: 'packed-tables'): boolean;
   /** Called when reclaiming begins to fail, or fails for another reason. */

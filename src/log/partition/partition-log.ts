@@ -43,7 +43,7 @@ import type {
   ControlKind,
   DamageReport,
   Health,
-  Log,
+  OwnLog,
   LogAppendOptions,
   LogProducers,
   ReadLimit,
@@ -97,7 +97,7 @@ export interface PartitionLogParts {
   readonly remove: () => Promise<void>;
 }
 
-export class PartitionLog implements Required<Log>, CommitTarget {
+export class PartitionLog implements OwnLog, CommitTarget {
   readonly topic: string;
   readonly partition: number;
   readonly topicId: string;

@@ -15,7 +15,7 @@ class Led {
   state = 'replicate';
   attempts = 0;
   refusals = 0;
-  readonly host = { canServe: () => true };
+  readonly host = { canServe: () => true, fullNodes: () => new Set() };
   readonly membership = { configuration: { voters: [{ id: PEER }, { id: 1 }] } };
 
   get isLeader(): boolean {

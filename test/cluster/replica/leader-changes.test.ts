@@ -58,7 +58,7 @@ describe('preferred leader that is far behind', () => {
       mayRead: true,
       leader: 1,
       highWatermark: 1000,
-      host: { canServe: () => true },
+      host: { canServe: () => true, fullNodes: () => new Set() },
       membership: { configuration: { voters: [{ id: 2 }, { id: 1 }, { id: 3 }] } },
       followers,
       status: () => ({ followers, partition: 0, highWatermark: 1000 }),
