@@ -2,6 +2,7 @@
 import { writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join, resolve } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import type { Cleanup } from '../../harness/cleanup.js';
 import { compiled } from '../../harness/package-root.js';
@@ -11,6 +12,7 @@ import { install } from './adapters/backends.js';
 const NATS_CLIENT = '@nats-io/transport-node';
 const NATS_CODES = { conflicts: [10071, 10164], endsOfRead: [204, 404] };
 const NATS_TIMEOUT_MS = 600_000;
+const REWRITE_POLL_MS = 100;
 
 export interface NewRecord {
   readonly stream: string;
@@ -98,7 +100,10 @@ export function redis(): System {
         read: async (stream) => (await link.xrangeBuffer(stream, '-', '+')).map(([, [, value]]) => value!),
         async remove(digit, streams) {
           await Promise.all(streams.map((stream) => link.del(stream)));
-          if (digit === 9) await link.bgrewriteaof();
+          if (digit < 9) return;
+          // Redis refuses a rewrite beside one of its own, which may still have the deleted streams.
+          while ((await link.info('persistence')).includes('aof_rewrite_in_progress:1')) await delay(REWRITE_POLL_MS);
+          await link.bgrewriteaof();
         },
         close: () => link.disconnect(),
       };
