@@ -173,7 +173,7 @@ export async function unbind(host: VirtualHost, request: BindingRequest, origin 
     await host.router.exchanges.unbind({ ...request, source, destination }, removalGuard(host, origin));
 }
 
-/** A removal that is held up on its way spares an exchange or binding that was created again meanwhile. */
+/** Returns a guard that keeps a delayed removal from removing an exchange or binding that was created again in the meantime. */
 function removalGuard({ engine }: VirtualHost, origin: Origin | undefined): RequestGuard {
   return { origin, version: engine.topology.version };
 }
@@ -279,7 +279,7 @@ export async function deleteQueue(
   const named = (): Queue | undefined => host.engine.topology.queue(qualify(host.name, name));
   const meant = named();
   await host.awaitRelease(name);
-  // The queue of a lost connection has gone by itself, and the name may have a successor by now.
+  // During the wait, a lost connection's queue may have been deleted and another declared with its name. That new one must be kept.
   const queue = named() === meant ? host.findQueue(name) : undefined;
   try {
     if (queue !== undefined && request.ifUnused) await host.engine.whenReleased?.(queue);

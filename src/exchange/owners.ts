@@ -26,7 +26,7 @@ export class Owners {
     this.#environment = node.environment;
     this.#channel = node.channel('amqp-owners');
     this.#channel.serve(async (owner) => {
-      // After a stall, a connection counts as open until this node has read its socket to the end.
+      // After a stall, this node may not have noticed yet that the owner's socket is closed, so it catches up on that before it answers.
       if (this.open.has(owner)) await (await openQueues(node)).whenDeparted?.();
       return this.open.has(owner);
     });

@@ -98,7 +98,7 @@ function authenticated({ logins, onAuthenticated }: AppParts, bodies: Bodies): M
   };
 }
 
-/** Drops a change whose client has left before the node came to it, as after a freeze. */
+/** Middleware that drops any request but a GET or a HEAD if its client has already left, for example while this process was frozen. */
 function awaited({ node }: ClusterData): MiddlewareHandler<HttpEnv> {
   return async (c, next) => {
     if (c.req.method === 'GET' || c.req.method === 'HEAD') return next();

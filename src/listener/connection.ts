@@ -29,7 +29,7 @@ import { type FreezeWatch, RequestOrigin } from './request-origin.js';
 import type { Resources } from './resources.js';
 import { isHttpRequest, type WebSocketProtocol, WebSocketTunnel } from './websocket.js';
 
-/** The length of a frame that ends with the first NUL after what has arrived. */
+/** A result of `frameBytes`: the frame's length is not known yet, and the next NUL byte to arrive ends it. */
 export const UNTIL_NUL = Number.POSITIVE_INFINITY;
 
 /** A protocol's side of one connection. An exception or a rejection closes the connection. */
@@ -259,15 +259,19 @@ export class BrokerConnection {
   }
 
   /**
-   * Whether the connection has ended on either side, even if frames that came before the end are still being handled. So a connection
-   * is the `Origin` of its client's changes. A node that wakes from a freeze reads a request before it reads the end, so ask
-   * `requireAwaited` before a change. @internal
+   * Whether either side has ended the connection, even if frames that came before the end are still being handled. This makes a connection
+   * the `Origin` of its client's changes. A node that wakes from a freeze reads a request before it sees that the socket has closed, so
+   * call `requireAwaited` before a change. @internal
    */
   get isAbandoned(): boolean {
     return this.#closed || this.#hasClientEnded || hasEnded(this.#socket);
   }
 
-  /** Resolves if the client is still connected, also by what a freeze has kept unread. @throws VarveError CHANGE_FAILED @internal */
+  /**
+   * Resolves if the client is still connected. It first lets the event loop read the socket, whose closing a frozen process has not seen
+   * yet.
+   * @throws VarveError CHANGE_FAILED @internal
+   */
   requireAwaited(): Promise<void> {
     return requireAwaited(this.environment, this);
   }

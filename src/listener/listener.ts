@@ -34,7 +34,7 @@ export type { ListenerOptions };
 interface Client {
   readonly socket: InPlaceSocket;
   readonly acceptedAt: number;
-  /** When the time for the login began. It is Infinity while the client waits for its handshake, and then later by that wait. */
+  /** The start of the login timeout. It is Infinity while the TLS handshake waits for its turn, and that wait does not count afterwards. */
   timedFrom: number;
   /** The client's connection; undefined during the TLS handshake. */
   connection?: BrokerConnection;
@@ -242,7 +242,7 @@ export class BrokerListener {
     });
   }
 
-  /** Whether the port stays closed for now, since this node would keep clients waiting that the host's other nodes can serve. */
+  /** Whether this node keeps a shared port closed for now, since clients would wait here while other nodes on the host can serve them. */
   get #leavesClientsToOthers(): boolean {
     const { access, cluster } = this.#node;
     if (this.#sharedPort === undefined) return false;
@@ -258,7 +258,7 @@ export class BrokerListener {
     this.#address = advertisedAddress(this.#node.options, name, given, { host, port: this.port });
     this.#node.advertise(name, this.#address);
     const sweepMs = Math.min(SWEEP_MS, options.authenticationTimeoutMs / 2, options.frameTimeoutMs / 2);
-    // After a blocked event loop, what clients have sent meanwhile is read first.
+    // The sweep is deferred by a turn, so that after a blocked event loop, clients' input is read before their timeouts are checked.
     const timer = environment.every(sweepMs, () => {
       this.#host.freezes.expectTimer(sweepMs);
       environment.nextTurn(() => this.#sweep());
@@ -276,7 +276,7 @@ export class BrokerListener {
 
   #whyNotReady(): string[] {
     if (this.#reopenError !== undefined) return [this.#reopenError];
-    // A node that turns clients away reports that itself.
+    // A node that refuses all clients is reported as not ready elsewhere, so the listener adds no reason for it.
     if (this.#sharedPort === undefined || this.#server !== undefined || this.#node.refusal !== undefined) return [];
     return [`the ${this.#host.name} listener takes no clients from its shared port until the node reaches its cluster`];
   }
@@ -490,7 +490,10 @@ export class BrokerListener {
   }
 }
 
-/** This is how a removed node sees its cluster. It may never learn of the removal, but it has no replicas, and the members refuse it. */
+/**
+ * Whether some nodes are unreachable, and no reachable one has a replica. That is how a removed node sees its cluster: it may never learn
+ * of the removal, but it has no replicas, and the members refuse it.
+ */
 function reachesNoReplica(view: ClusterView): boolean {
   const { nodes } = view;
   const reached = new Set(nodes.filter(({ isUp }) => isUp).map(({ id }) => id));

@@ -6,12 +6,15 @@
 import { type Origin, whenSocketsRead } from '../concurrency/change-origin.js';
 import type { Environment } from '../main.js';
 
-/** No client's time-out is this short. */
+/** A request that has waited longer than this in the node is held up. No client times out sooner, so none has given up before. */
 const HELD_UP_MS = 250;
-/** How long after a freeze the requests that waited in sockets may still come up, since connections are accepted and log in one by one. */
+/**
+ * For this long after a freeze, every request counts as held up. Requests that waited in sockets appear only gradually, since their
+ * connections are accepted and log in one by one.
+ */
 const BACKLOG_MS = 10_000;
 
-/** Notices that the process was frozen, by a periodic timer that comes late. */
+/** Notices that the process was frozen, from a periodic timer that fires late. */
 export class FreezeWatch {
   readonly #environment: Environment;
   #dueAt = Infinity;
@@ -27,7 +30,7 @@ export class FreezeWatch {
     return now > this.#dueAt + HELD_UP_MS || now < this.#wokeAt + BACKLOG_MS;
   }
 
-  /** Call it when the timer is set, and each time it fires. */
+  /** Notes when the periodic timer is due next. Call it when the timer is set, and each time it fires. */
   expectTimer(intervalMs: number): void {
     const now = this.#environment.monotonic();
     if (now > this.#dueAt + HELD_UP_MS) this.#wokeAt = now;
@@ -54,7 +57,7 @@ export class RequestOrigin implements Origin {
     return this.#connection.isAbandoned && this.isHeldUp;
   }
 
-  /** Like `isAbandoned`, once the socket has been read to its end. */
+  /** Like `isAbandoned`, but first lets the event loop read the socket, whose closing a frozen process has not seen yet. */
   async hasGivenUp(): Promise<boolean> {
     if (this.isHeldUp) await whenSocketsRead(this.#environment);
     return this.isAbandoned;

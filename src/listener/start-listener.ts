@@ -91,7 +91,7 @@ export async function startListener<State = void>(
     const timer = new AbortController();
     const finished = Promise.resolve(service.finish?.(opened));
     await Promise.race([finished, sleep(environment, finishMs, timer.signal)]).finally(() => timer.abort());
-    // Nobody awaits a `finish` that has outlasted its time.
+    // If `finish` has timed out, nothing awaits it any more, so a later failure must be caught here.
     finished.catch((error: unknown) => error instanceof VarveError || report(`${protocol.name}-close-failed`, error));
   };
   let closing: Promise<void> | undefined;

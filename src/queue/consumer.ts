@@ -20,7 +20,7 @@ const PREFETCH = integer(0);
 const YIELD_MS = 50;
 /** How often a draining consumer asks the shard what it holds, since timeouts and transactions end deliveries without its knowledge. */
 const DRAIN_POLL_MS = 250;
-/** How long a draining consumer waits for an answer of the shard. Without one, what it holds is released when its session ends. */
+/** How long a draining consumer waits for the shard to answer. If it gives up, its messages are released when this node's session ends. */
 const DRAIN_SILENCE_MS = { allSettled: 5000, unsettled: 30_000 };
 
 export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
@@ -42,7 +42,7 @@ export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
   /** Deliveries received and not settled. Those settled by a transaction stay counted. */
   #unsettledCount = 0;
   #isStarted = false;
-  /** Whether the consumer has a remote client of which the shard could not be told yet. */
+  /** Whether the consumer has a remote client that the shard does not know of, because the cluster was not upgraded when it started. */
   #isUnidentified = false;
   #isPaused = false;
   /** The `onYield` callback given to the current `pause`. */
@@ -55,7 +55,7 @@ export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
   #draining: Promise<void> | undefined;
   /** While the consumer drains: fires when its last delivery is being settled. */
   #allSettled: Signal | undefined;
-  /** Undefined until `onDelivery` has returned a promise, unless earlier consumers have passed theirs on. */
+  /** Counts the `onDelivery` calls whose promises are pending. It comes from the options, or is created at the first such promise. */
   #handlers: RunningHandlers | undefined;
   #isWaitingForHandlers = false;
 
@@ -195,7 +195,7 @@ export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
     return unlessAborted(options, () => (this.#draining ??= this.#drain()));
   }
 
-  /** Cancels last, since that would delete an `autoDelete` queue, and the unsettled messages with it. */
+  /** Waits until the consumer holds nothing, and only then cancels it. Cancelling may delete an `autoDelete` queue with its messages. */
   async #drain(): Promise<void> {
     const session = this.#session;
     this.#allSettled = new Signal();
@@ -242,7 +242,10 @@ export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
     this.#handOn();
   }
 
-  /** A consumer that has yielded meanwhile would discard what it is assigned. Its `reclaim` ends the wait instead. */
+  /**
+   * Tells the shard that the consumer need no longer wait for the sessions of lost nodes. A consumer that has returned its messages with
+   * `#yield` would discard new deliveries, so it is resumed later, by its `reclaim`.
+   */
   #endWait(): void {
     if (this.#yieldedUpTo !== Infinity) this.#session.send<'resume'>(['resume', this.#id]);
   }
@@ -289,7 +292,10 @@ export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
     this.#session.onError(error as Error);
   }
 
-  /** The waiting messages go back to the queue meanwhile. Here they would time out, and other consumers may have room. */
+  /**
+   * Waits until another handler may start. The waiting messages go back to the queue meanwhile, since they could time out here while other
+   * consumers have room.
+   */
   async #waitForHandlers(): Promise<void> {
     if (this.#isWaitingForHandlers) return;
     this.#isWaitingForHandlers = true;

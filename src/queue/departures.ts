@@ -8,9 +8,9 @@ import type { Channel, Node } from '../main.js';
 import { type Lifetime, Signal } from './contract/waiting.js';
 import type { Owner } from './owner.js';
 
-/** How long a node waits for its own departed clients. One of them may be held up by a shard that is down. */
+/** The longest wait for this node's disconnected clients to be released. Without a limit, one shard that is down would prolong it. */
 const RELEASE_MS = 10_000;
-/** How often a node is asked again, unless the nodes change earlier. */
+/** The pause before a node that has not answered is asked again. A change of the cluster ends the pause early. */
 const RETRY_MS = 1000;
 
 export class Departures {
@@ -19,7 +19,7 @@ export class Departures {
   readonly #node: Node;
   readonly #lifetime: Lifetime;
   readonly #channel: Channel<null, void>;
-  /** The nodes that have been away, and have not answered since. */
+  /** The nodes that were unreachable, and have not yet confirmed that they have released their disconnected clients. */
   readonly #awaited = new Set<number>();
   readonly #nodesChanged = new Signal();
 
@@ -35,7 +35,7 @@ export class Departures {
     });
   }
 
-  /** Starts waiting for a node if it is silent now, which is noticed well before its connection is given up. */
+  /** Treats a node as away if it has been silent for an election timeout. That shows well before the cluster reports the node as down. */
   checkSilence(node: number): void {
     if (this.#channel.silentMs(node) > this.#node.options.electionMs) void this.#ask(node);
   }
@@ -45,7 +45,7 @@ export class Departures {
     return this.#awaited.has(node);
   }
 
-  /** Resolves once this node has released what its departed clients held. */
+  /** Resolves once this node has released what its disconnected clients held, or after `RELEASE_MS`. */
   async whenReleased(): Promise<void> {
     await whenSocketsRead(this.#node.environment);
     const released = new Signal();

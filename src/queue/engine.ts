@@ -161,7 +161,7 @@ export class Engine implements FullQueueEngine {
     const { queue, isNew, stats, notice } = await answer;
     await this.topology.complete([shardOf(queue.id), notice]);
     const known = this.topology.queueById(queue.id);
-    // After a stall, the queue may have come and gone before its owner began to watch it.
+    // If this node has stalled, the queue may have been added and removed before its owner began to watch, so the owner is told here.
     if (known === undefined) await owner?.onRemoved(queue);
     return { queue: known ?? queue, isNew, stats };
   }
@@ -258,7 +258,8 @@ export class Engine implements FullQueueEngine {
 
   async consume(queue: Queue, options: ConsumeOptions): Promise<DrainableConsumer> {
     checkConsumer(options);
-    // A caller with `onCancel` may start a new consumer from it, as it had to in version 0.5.0.
+    // A caller with `onCancel` does not reconnect by default. It may start a new consumer from that callback, as version 0.5.0 required,
+    // and would then have two.
     if (!(options.reconnect ?? options.onCancel === undefined)) return this.#consumeOnce(queue, options);
     const consume = (each: ConsumeOptions): Promise<DrainableConsumer> => this.#consumeOnce(queue, each);
     const consumer = new ReconnectingConsumer(consume, options, this.#lifetime, this.#onError);
@@ -279,7 +280,8 @@ export class Engine implements FullQueueEngine {
     const { absent } = shard;
     const sessions = options.client !== undefined && absent.mayExist ? await absent.usersOf(queue.id) : [];
     if (sessions.length === 0) return this.#consume(shard, queue, options);
-    // The consumer is added at once, unless the lost one excludes it. If the wait fails, so has this node's session.
+    // The consumer is added at once, and gets messages when the lost nodes' sessions have released the queue. If an exclusive consumer
+    // keeps it out, it is added after that release. A failed wait is ignored, since this node's session has then failed too.
     const released = absent.whenReleased(queue.id).catch(() => {});
     return this.#consume(shard, queue, options, { sessions, released }).catch(async (error: VarveError) => {
       if (error.code !== 'QUEUE_IN_USE') throw error;
@@ -444,8 +446,8 @@ export class Engine implements FullQueueEngine {
   }
 
   /**
-   * Publishes, and fails if a queue has been deleted. The shards of a cluster that is being upgraded do not report that, so there a
-   * queue that the topology cannot vouch for is looked up afterwards.
+   * Publishes, and fails if a queue has been deleted. Until all nodes are upgraded, the shards do not report that. They are then asked
+   * afterwards, if this node's topology is stale or lacks one of the queues.
    */
   #publishToAll(queues: readonly Queue[], message: Message, origin?: Origin): Promise<boolean> {
     const isReported = supports(this.#node.cluster.view.featureLevel, 'queue-workers');
@@ -565,7 +567,7 @@ export class Engine implements FullQueueEngine {
   }
 
   async #consume(shard: Shard, queue: Queue, options: ConsumeOptions, wait?: SessionWait): Promise<DrainableConsumer> {
-    // A consumer cannot move to the next session, so it starts once it is known which session lives.
+    // A consumer cannot move to another session, so it waits until the renewal has shown whether the present session is still alive.
     if (shard.lastSession?.renewal !== undefined) await shard.lastSession.renewal;
     const { session, index } = shard;
     this.#checkMemory('the consumer was not started', this.#consumerCount);

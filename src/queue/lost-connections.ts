@@ -16,12 +16,15 @@ import type { ShardMachine } from './shard/shard-machine.js';
 import { leadingMachine, SHARD_TOPIC, askLeader } from './shard-reader.js';
 import type { Lifetime } from './contract/waiting.js';
 
-/** How long the leader keeps a request that may wait, and how often it looks at the queue meanwhile. */
+/** How long the leader delays its answer while absent sessions use the queue, and how often it checks the queue meanwhile. */
 const POLL = { totalMs: 1000, stepMs: 200 };
 
 type Request = readonly [queue: number, mayWait: boolean];
 
-/** What a new consumer waits for. The shard starts it when the sessions end, and its node does if they turn out to be alive. */
+/**
+ * The absent sessions that a new consumer waits for. The shard starts the consumer when they end. If their nodes return instead,
+ * `released` resolves, and the consumer's own node starts it.
+ */
 export interface SessionWait {
   readonly sessions: readonly number[];
   readonly released: Promise<void>;
@@ -51,7 +54,7 @@ export class AbsentSessions {
     if (!supports(this.#node.cluster.view.featureLevel, 'shard-version-5')) return false;
     const running = this.#handle.local;
     if (running === undefined || running.machine.state.ending.size > 0) return true;
-    // A replica that has applied a session of this process has also applied those of the process before it.
+    // A lagging replica may not know the sessions of this node's previous process. It knows them once it shows a session of this process.
     const isCaughtUp = running.sessions.rows.some(({ incarnation }) => incarnation === this.#node.incarnation);
     return !isCaughtUp || this.#absentIn(running).length > 0;
   }

@@ -127,8 +127,9 @@ async function open(node: Node, options: QueueEngineOptions): Promise<FullQueueE
 }
 
 /**
- * A new cluster takes a moment to reach the feature level that all its nodes announce, and its first callers should have those features.
- * The announced level itself does not allow them, since a node may still go back to a release that cannot apply their commands.
+ * Waits briefly until the cluster's feature level has reached the level that all nodes announce, so that a new cluster's first callers get
+ * those features. The announced level alone does not make them safe to use, since a node may still go back to a release that cannot apply
+ * their commands.
  */
 async function whenLevelHasRisen({ cluster, environment }: Node, lifetime: Lifetime): Promise<void> {
   const deadline = environment.monotonic() + LEVEL_WAIT.totalMs;

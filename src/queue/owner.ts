@@ -10,7 +10,7 @@ import type { Lifetime } from './contract/waiting.js';
 import type { Shards } from './shards.js';
 import type { TopologyCopy } from './topology/topology-copy.js';
 
-/** How long `close` waits for the deletions, which then continue. */
+/** How long `close` waits for the owner's queues to be deleted. After that, the deletions continue in the background. */
 const CLOSE_MS = 30_000;
 
 export class Owner implements QueueOwner {
@@ -49,7 +49,10 @@ export class Owner implements QueueOwner {
     return this.#queues.size > 0;
   }
 
-  /** Call it when a queue has left the topology. Its session tells a lost lease from a deletion, an expiry or an auto-delete. */
+  /**
+   * Call it when a queue has left the topology. If the queue's session is no longer alive, the queue was lost while this node was away,
+   * and the connection is told. Otherwise it was deleted in an ordinary way, or has expired.
+   */
   async onRemoved({ id, name }: Queue): Promise<void> {
     const session = this.#queues.get(id)?.session;
     this.#queues.delete(id);

@@ -11,11 +11,14 @@ import { RunningHandlers } from './running-handlers.js';
 
 type OnYield = Parameters<DrainableConsumer['pause']>[0];
 
-/** The shard may still count the lost consumer, which keeps an exclusive one out, and a node that is short of memory refuses new ones. */
+/**
+ * The errors that are normal when a consumer starts again. The shard may still count the lost consumer, which keeps an exclusive one out,
+ * and a node that is short of memory refuses new ones.
+ */
 const EXPECTED_REFUSALS: ReadonlySet<string> = new Set(['QUEUE_IN_USE', 'OVERLOADED', 'SESSION_EXPIRED']);
 export const RETRY_MS = 1000;
 
-/** Whether an outage or a shortage explains why a consumer could not start again. */
+/** Whether an outage or a shortage of memory explains why a consumer could not start again. */
 export function isExpectedRefusal(error: unknown): boolean {
   return isRecoverable(error) || EXPECTED_REFUSALS.has((error as VarveError).code);
 }
@@ -46,7 +49,10 @@ export class ReconnectingConsumer implements DrainableConsumer {
     this.#handlers = new RunningHandlers(lifetime, 'until-settled');
   }
 
-  /** A new consumer delivers nothing before the next turn of the event loop, so the calls made during the start still come first. */
+  /**
+   * Starts a consumer, and applies any `pause`, `setPrefetch` or `cancel` that was called meanwhile. They take effect in time, since a new
+   * consumer delivers nothing before the next turn of the event loop.
+   */
   async start(): Promise<void> {
     const prefetch = this.#prefetch;
     const onCancel = (reason: 'deleted' | 'lost'): void => this.#onCancel(reason);

@@ -6,9 +6,15 @@ import type { Delivery } from './contract/types.js';
 import { type Lifetime, Signal } from './contract/waiting.js';
 import type { HeldDelivery } from './shard-session.js';
 
-/** How long `consume` waits for a handler. Some never end, and their programs rely on `ackTimeoutMs` to get the next message. */
+/**
+ * How long a running handler may hold up the next delivery of `consume`. Some handlers never end, and their programs rely on
+ * `ackTimeoutMs` to get the next message.
+ */
 const PATIENCE_MS = 60_000;
-/** The backoff in a queue that has none. Without it, a message whose handler always throws would occupy its consumer. */
+/**
+ * The delay before a failed message is delivered again, in a queue without `backoffMs`. Otherwise a message whose handler always throws
+ * would keep its consumer busy.
+ */
 const BACKOFF_MS = { first: 1000, max: 60_000 };
 
 export class RunningHandlers {
@@ -16,7 +22,7 @@ export class RunningHandlers {
   readonly changed = new Signal();
   readonly #lifetime: Lifetime;
   readonly #isStrict: boolean;
-  /** For each handler that counts, when it stops counting: Infinity until it has kept somebody waiting. */
+  /** The running handlers that count, each with the time at which it stops counting. That is Infinity until `until` first waits for it. */
   readonly #counted = new Map<HeldDelivery, number>();
 
   /**
@@ -42,7 +48,7 @@ export class RunningHandlers {
     running.then(remove, remove);
   }
 
-  /** Resolves when `isMet`, which depends on `count`, or when the engine closes. */
+  /** Resolves when `isMet` returns true, or the engine closes. `isMet` is checked again whenever `changed` fires. */
   async until(isMet: () => boolean): Promise<void> {
     while (!isMet() && !this.#lifetime.isClosed) {
       const waitMs = this.#isStrict ? PATIENCE_MS : this.#giveUpOverdue();

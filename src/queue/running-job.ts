@@ -9,16 +9,19 @@ import type { Job } from './contract/worker-types.js';
 import { retryLater } from './running-handlers.js';
 import type { HeldDelivery } from './shard-session.js';
 
-/** Node.js fires a longer timer at once. */
+/** The longest delay of a timer. Node.js fires a timer with a longer one at once. */
 export const MAX_TIMER_MS = 2 ** 31 - 1;
 
 export class RunningJob {
-  /** The delivery itself, since `commit` accepts no other object. */
+  /** What the handler gets. It is the delivery itself with added members, since `commit` would not accept a wrapper. */
   readonly job: Job;
   readonly #delivery: HeldDelivery;
   readonly #environment: Environment;
   readonly #lost = new AbortController();
-  /** By this node's monotonic clock. It counts from the delivery's arrival, so the shard's deadline is a little earlier. */
+  /**
+   * When the job times out, by this node's monotonic clock. It counts from the delivery's arrival, so the shard's deadline is a little
+   * earlier.
+   */
   #deadline: number;
   #timer: Timer | undefined;
 
@@ -28,7 +31,7 @@ export class RunningJob {
     const extend = async (ms?: number): Promise<boolean> => {
       const before = this.#deadline;
       const wanted = environment.monotonic() + (ms ?? ackTimeoutMs);
-      // The deadline moves before the answer, which may arrive after the old one has passed.
+      // The deadline is moved before the shard answers, or the job would be aborted if the answer came after the old deadline.
       if (wanted > before) this.#deadline = wanted;
       try {
         const isHeld = await extendOnShard(ms);
@@ -63,7 +66,8 @@ export class RunningJob {
   }
 
   /**
-   * Sends the handler's result, unless it has done so itself. A transaction does not count, since it may have been refused.
+   * Settles the delivery by the handler's result, unless the handler has settled it. Settling in a transaction does not count, since the
+   * transaction may have been refused.
    * @returns when the shard has answered, or the session has ended
    */
   async finish(error: Error | undefined, maxDeliveries: () => number): Promise<unknown> {
@@ -73,7 +77,7 @@ export class RunningJob {
     if (error === undefined) return delivery.ack();
     const isInterrupted = this.isAbort(error) && (this.#lost.signal.reason as VarveError).code !== 'TIMEOUT';
     if (isInterrupted) return delivery.interrupt();
-    // The shard would dead-letter a released message too, but without the reason.
+    // The last allowed attempt is rejected with its error. After a release, the shard would dead-letter it too, but without the reason.
     return delivery.failures + 1 >= maxDeliveries() ? delivery.reject(error) : retryLater(delivery);
   }
 

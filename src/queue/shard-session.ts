@@ -50,7 +50,7 @@ const CLOCK_MARGIN_MS = 1000;
 /** The reason for a rejection is cut to this many characters. */
 const MAX_DETAIL_LENGTH = 1024;
 const NO_OP: ShardCommand = ['settle', []];
-/** The commands of clients that mean the same in any session, since they name none of its consumers and deliveries. */
+/** The commands that may go to the next session if this one has ended, since they name none of its consumers and deliveries. */
 const PORTABLE: ReadonlySet<CommandName> = new Set<CommandName>([
   ...(['declare', 'locate', 'delete', 'purge', 'touch', 'adopt', 'takeOver', 'redeem'] as const),
   ...(['chunk', 'publish', 'deposit', 'refuse', 'stage', 'prepare', 'decide', 'finish'] as const),
@@ -83,7 +83,7 @@ interface Unsent {
   timer: Timer | undefined;
   /** Resolves with whether the settlements are committed. */
   readonly done: Promise<boolean>;
-  /** Then the positions of those that had no effect, if there are any. */
+  /** Once `done` has resolved: the positions of the settlements that had no effect, if there are any. */
   missed: ReadonlySet<number> | undefined;
   send(): void;
 }
@@ -123,7 +123,7 @@ export class HeldDelivery implements ExtendableDelivery {
     return this.#settledBy;
   }
 
-  /** Sets the one callback for `noteSettlement`. */
+  /** Sets the callback that runs when this node asks to settle the delivery. It replaces an earlier callback. */
   watchSettlement(onSettlement: () => void): void {
     this.#onSettlement = onSettlement;
   }
@@ -160,7 +160,7 @@ export class HeldDelivery implements ExtendableDelivery {
   }
 
   reject(reason?: string | Error): Promise<boolean> {
-    // Version 0.5.0 ignores the argument, so a value of another type is no error.
+    // A reason that is neither a string nor an error is ignored, since callers written for version 0.5.0 may pass anything.
     const detail = typeof reason === 'string' ? reason : reason?.message;
     if (typeof detail !== 'string' || detail === '' || !this.#session.supports('queue-workers'))
       return this.#settle('reject');
@@ -248,18 +248,21 @@ export class ShardSession {
     return this.#session.isEnded || this.lifetime.isClosed;
   }
 
-  /** Defined while the session is being renewed. Never rejects. */
+  /** While the session is being renewed, a promise for the end of that; otherwise undefined. Never rejects. */
   get renewal(): Promise<void> | undefined {
     return this.#session.renewal;
   }
 
-  /** Call it when this node returns from an absence: see renewable-session.ts. */
+  /**
+   * Holds new commands back until the session is known to be alive or ended. Call it after a freeze or an outage: see
+   * renewable-session.ts.
+   */
   renew(): void {
     this.#commands.flush();
     this.#session.renew();
   }
 
-  /** Asks the shard. False also if it does not answer soon. */
+  /** Asks the shard whether this session is alive. The result is also false if the shard does not answer soon. */
   async isAlive(): Promise<boolean> {
     return (await this.#session.probe()) === 'alive';
   }

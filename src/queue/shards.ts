@@ -151,7 +151,8 @@ export class Shards {
       known === undefined || origin !== undefined
         ? null
         : await this.of(known).session.submitIfNeeded<'declare'>(withoutCount);
-    // Only the first attempt has the identity, since a shard would give a second one the first one's answer.
+    // Only the first attempt carries the client's change id. A shard would take a second attempt with that id for a duplicate, and repeat
+    // its first answer.
     for (let identified = origin; declared === null; identified = undefined) {
       const count = this.all.length;
       const homes = this.#counts.map((each) => this.all[hashOf(name) % each]!);

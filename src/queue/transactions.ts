@@ -59,7 +59,7 @@ export async function commitTransaction(
     throw new VarveError('TRANSACTION_ABORTED', `the transaction was rolled back: ${why}`);
   };
   const needsQueues = targets.length > 0 && first.shard.supports('queue-workers');
-  // The shards of a cluster that is being upgraded skip a deleted queue, so only this check can refuse it.
+  // Until all nodes are upgraded, the shards silently skip a deleted queue, so only this check can abort the transaction for it.
   if (!needsQueues && targets.some(({ id }) => !topology.isCurrent || topology.queueById(id) === undefined)) {
     const deleted = await findDeleted(targets);
     if (deleted !== undefined) return abort(deleted);

@@ -96,7 +96,8 @@ export class Worker implements QueueWorker {
     const deadline = environment.monotonic() + (options.timeoutMs ?? STOP_MS);
     this.#isStopped = true;
     this.#changed.fire();
-    // Draining ends the deliveries. Cancelling now would delete an `autoDelete` queue under the running jobs.
+    // Draining stops new deliveries. The consumer is cancelled only later, since that would delete an `autoDelete` queue while its jobs
+    // run.
     void consumer?.drain();
     while (this.#handlers.count + this.#jobs.size > 0 && !this.#lifetime.isClosed) {
       const leftMs = Math.ceil(deadline - environment.monotonic());
@@ -148,8 +149,8 @@ export class Worker implements QueueWorker {
   }
 
   /**
-   * A node that is cut off does not hear that the shard has ended its session. So the jobs are aborted once the shard has been silent for
-   * as long as it waits for a node.
+   * Aborts the jobs once the shard has not answered for `sessionTimeoutMs`. By then the shard may have ended this node's session and given
+   * the jobs to others, and a node that is cut off would not hear of that.
    */
   async #watchShard(subscription: Subscription): Promise<void> {
     const lifetime = this.#lifetime;
@@ -177,7 +178,10 @@ export class Worker implements QueueWorker {
     this.#handlers.changed.fire();
   }
 
-  /** Resolves when the handler has ended, which frees its place before the shard sends the next job. Never rejects. */
+  /**
+   * Runs the handler for one job. It resolves without waiting for the shard to confirm the result, so that the handler no longer counts
+   * towards `concurrency` when the next job arrives. Never rejects.
+   */
   async #run(delivery: HeldDelivery): Promise<void> {
     const running = new RunningJob(delivery, this.#lifetime.environment);
     const handler = this.#handler;

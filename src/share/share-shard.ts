@@ -79,7 +79,8 @@ export class ShareShard {
 
   #send(command: ShareCommand, origin: Origin | undefined): Promise<ShareAnswer> {
     if (this.#isClosed) return Promise.reject(new VarveError('CLOSED', 'the listener is closed'));
-    // An administrator's change needs no order, and a session would send it again after its client has gone.
+    // An administrator's change bypasses the session, which would resend it after its client has gone. It needs no order with other
+    // commands.
     if (origin !== undefined) return this.#found!.submitChange(command, origin);
     if (this.#session === undefined || this.#session.ended !== undefined) this.#session = this.#found!.session();
     return this.#session.submit(command);

@@ -15,7 +15,7 @@ const RETRY_MS = 1000;
 export class LateWills {
   readonly #table: Table<string, unknown>;
   readonly #report: Report;
-  /** By client id, so a device that keeps reconnecting has one entry. */
+  /** The connections whose wills are still to be stored. The key is the client id, so a device that keeps reconnecting has one entry. */
   readonly #clients = new Map<string, Connection>();
   #storing: Promise<void> | undefined;
 
@@ -41,7 +41,7 @@ export class LateWills {
     for (const [id, client] of this.#clients) {
       const key = keyOf('w', id);
       if (!client.closed && client.will) {
-        // A will that is there already belongs to a later connection.
+        // The will is stored only if the client id has none yet, since a stored one belongs to a later connection.
         const put = this.#table.batchIf([{ key, revision: 0 }], [{ type: 'put', key, value: client.will }]);
         if (!(await put.then(() => true, ignoreAlarm))) return;
       }

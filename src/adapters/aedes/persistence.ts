@@ -326,7 +326,10 @@ class TablePersistence implements Persistence {
     }
   }
 
-  /** Version 0.5.0 has stored a bridge's own messages for it. One that has a message id was sent, and its delivery must be completed. */
+  /**
+   * Whether a queued packet is a bridge's own message, which version 0.5.0 stored for it and which must not be sent back. A packet with a
+   * message id does not count: it was already sent, and its delivery must be completed.
+   */
   #isStoredEcho(client: Client, packet: Packet): boolean {
     if (!isConnection(client) || packet.clientId !== client.id || packet.messageId !== undefined) return false;
     return this.#subscriptions.isEcho(packet);

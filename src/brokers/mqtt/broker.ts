@@ -30,7 +30,7 @@ import { EXCHANGE } from './topics.js';
 const MAX_RETAINED_PACKET_BYTES = 2 ** 20;
 /** How often a node polls for client id takeovers, in case it missed a notification. */
 const POLL_MS = 1000;
-/** How long a new connection lets the old one finish the packets that it has received. The old one is fenced afterwards. */
+/** How long a new connection lets the one that it replaces finish its received packets. Afterwards the old one's writes are refused. */
 const EVICTION_MS = 1000;
 const RETRY_MS = 2000;
 /** The minimum interval between log events about clients reaching the same limit. */
@@ -71,7 +71,7 @@ export class Broker {
   #session: MachineSession<MqttMachine> | undefined;
   /** The id of this node's state machine session, once the node has had a connection. */
   #holder: number | undefined;
-  /** The stamp of the last connection that this node has heard of, for a node without a replica. */
+  /** The highest connection number (stamp) that this node has seen in an answer. A node without a replica has no other source for it. */
   #lastConnection = 0;
 
   private constructor(node: Node, exchanges: ExchangeAccess, maxRetainedBytes: number) {
@@ -164,7 +164,10 @@ export class Broker {
     return connected;
   }
 
-  /** Ends the writes of the connection that this one has taken over. @throws MqttError if it was taken over itself */
+  /**
+   * Makes the replicated state refuse further writes of the connection that this one has taken over.
+   * @throws MqttError if this connection has been taken over too
+   */
   async fencePredecessor({ key }: Client, { connection, evicted }: Connected): Promise<void> {
     if (evicted !== undefined && this.#hasFences) await this.#write(['fence', key, connection]);
   }
@@ -191,9 +194,9 @@ export class Broker {
   }
 
   /**
-   * Releases a client id. Never rejects: a failure means that the node's state machine session has ended, which
-   * releases all its client ids.
-   * @param isReleased the connection has fenced all earlier ones, and has no change under way
+   * Releases a client id. Never rejects: a failure means that the node's state machine session has ended, which releases all its client
+   * ids.
+   * @param isReleased neither this connection nor an earlier one can still change the session, so the next need not guard against that
    */
   async leave([client, connection]: Writer, expiryMs: number, sendsWill: boolean, isReleased: boolean): Promise<void> {
     const command = ['disconnect', client, connection, expiryMs, sendsWill] as const;
@@ -246,15 +249,17 @@ export class Broker {
   }
 
   /**
-   * The stamp is read before the client is found to be waiting. If the client gives up afterwards, its next connection gets a higher
-   * stamp, which refuses this command however late it arrives.
+   * Submits `connect` with the latest sequence number (stamp) that this node knows, which is read before the check that the client still
+   * waits. If the client gives up after that check and connects elsewhere, that connection gets a higher stamp. The state machine then
+   * refuses this command, however late it arrives.
    */
   async #connect(client: Client, request: ConnectRequest): Promise<Connected | false | 'owned' | undefined> {
     const { isClean, expiryMs, will } = request;
     for (;;) {
       const knownStamp = Math.max(this.#lastConnection, this.handle.local?.machine.stamp ?? 0);
       if (await request.hasGivenUp()) {
-        // This command has no effect. It renews a session that has expired, before the client's retained messages need it.
+        // This command changes nothing. If the node's state machine session has expired, it fails and the retry opens a new one, which the
+        // retained messages that the client has already sent will need.
         await this.submit(['published', client.key, 0]);
         return undefined;
       }

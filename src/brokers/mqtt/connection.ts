@@ -38,7 +38,10 @@ export interface Host {
   readonly settings: MqttSettings;
   /** The listener's connections, each of which stays here until it has been released. */
   readonly connections: Set<MqttConnection>;
-  /** The stamp of the last connection that was served without delay. Whatever arrives later was sent after that connection. */
+  /**
+   * The sequence number (stamp) of the last connection whose CONNECT this listener served without delay. A CONNECT that arrives afterwards
+   * was sent after that connection began, so this is its `knownStamp`: see `Writer`.
+   */
   promptStamp: number;
   broker(): Promise<Broker>;
 }
@@ -68,7 +71,7 @@ export class MqttConnection implements FrameHandler, Member {
   /** Whether the broker has closed the connection through no fault of the client. */
   #isInterrupted = false;
   #session: Session | undefined;
-  /** Set instead of the session if the client has left before its CONNECT was served. It may have published without waiting. */
+  /** Publishes the messages of a client that sent them without awaiting its CONNACK, and left before it got a session. */
   #lastWords: Publisher | undefined;
   /** The CONNECT, SUBSCRIBE or UNSUBSCRIBE being handled. No packet is read meanwhile. Never rejects. */
   #command: Promise<void> | undefined;
@@ -199,7 +202,8 @@ export class MqttConnection implements FrameHandler, Member {
           if (session.isBare) await broker.setBare(client, connected, false);
           session.isBare = false;
           const queue = await broker.queues.declare(client.key, connected.session, session.expiryMs === 0);
-          // A successor that came before the queue existed had nothing to fence.
+          // A later connection that took over before the queue existed could not lock this one out of the queue, so check for a takeover
+          // now.
           if (session.expiryMs > 0) await broker.requireCurrent(client, connected);
           return queue;
         };
@@ -297,7 +301,8 @@ export class MqttConnection implements FrameHandler, Member {
     if (wills !== undefined) await Promise.race([wills, broker.pause(WILL_MS)]);
     await topology.whenCurrent();
     const queue = await broker.queues.find(client, connected.session, clean);
-    // A client that is told of no session discards its unacknowledged messages, so the session of one that only publishes is kept too.
+    // A client discards its unacknowledged messages if the CONNACK says that it has no session. So the session of a client that only
+    // publishes is kept too, although it has no queue.
     const sessionPresent = queue !== undefined || connected.isBare === true;
     session.isBare = queue === undefined && (sessionPresent || (expiryMs > 0 && client.mayPublish));
     if (session.isBare !== (connected.isBare === true))

@@ -89,7 +89,8 @@ async function publishWill(broker: Broker, will: PendingWill, pacer: Pacer): Pro
       throw error;
     }
     await broker.engine.topology.whenCurrent();
-    // The next leader may have published the will during a stall of this node, and the client its next message.
+    // If this node has stalled and lost the leadership, the next leader may have published the will already. A second copy could then
+    // arrive after the client's next message.
     if (!broker.handle.local?.isLeading) return;
     try {
       const found = await broker.route(vhost, clientId, message, (steps) => pacer.pace(steps), access);

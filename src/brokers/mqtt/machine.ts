@@ -66,9 +66,9 @@ export interface Session {
   readonly owner?: string;
   /** True while the session needs no queue, since it has no subscription. Otherwise a missing queue means that its state is lost. */
   isBare?: boolean;
-  /** The connection that this one has taken over, while it may still retain messages. */
+  /** The connection that the latest one has taken over. It may still retain messages until the `fence` command clears this field. */
   predecessor?: number;
-  /** Set if the last connection has left in order, so that no change of an earlier connection can still arrive. */
+  /** Set if the last connection has ended cleanly, so that no late change from it or an earlier connection can still arrive. */
   isReleased?: true;
 }
 
@@ -96,8 +96,8 @@ export interface Connected {
 }
 
 /**
- * The connection on whose behalf a message is retained. The number 0 stands for a client that has left before it had a session. It may
- * retain unless it has connected after `knownStamp`, which is from before its CONNECT.
+ * The connection on whose behalf a message is retained. Connection 0 stands for a client that left before its CONNECT was served.
+ * `knownStamp` is then a stamp from before that CONNECT, and the message is refused if the client id has connected since.
  */
 export type Writer = readonly [client: string, connection: number, knownStamp?: number];
 
@@ -135,8 +135,9 @@ export type MqttCommand =
   | readonly ['clear-retained'];
 
 /**
- * The result of a command. 'owned' means that the client id belongs to another user, and 'replaced' that the command's connection
- * may no longer write. A number refuses a `connect`, and is the stamp of a connection that its node did not know of.
+ * The result of a command. 'owned' means that the client id belongs to another user, and 'replaced' that the command's connection may no
+ * longer write. A number means that a `connect` was refused: it is the stamp of a newer connection of that client id, which the submitting
+ * node did not know of.
  */
 export type MqttResult = Connected | boolean | 'owned' | 'replaced' | number;
 
@@ -334,7 +335,10 @@ export class MqttMachine implements PartedStateMachine<MqttCommand, MqttResult, 
     return holder === undefined && isBare === true && !this.#wills.has(client);
   }
 
-  /** A will is retained only while it is next in line, since a deposed leader may repeat one that its successor has published. */
+  /**
+   * Whether a writer may still set a retained message. A will may do so only while it is its client's oldest unpublished one, since a
+   * deposed leader may repeat a will that the next leader has published.
+   */
   #mayRetain([client, connection, knownStamp = 0]: Writer, isWill: boolean): boolean {
     if (isWill) return this.#wills.get(client)?.[0]?.connection === connection;
     const session = this.sessions.get(client);

@@ -10,7 +10,7 @@
 import type { Topology } from '../../queue/main.js';
 
 const PREFIX = 'mqtt/owed/';
-/** Keeps an entry within its size limit, with filters of 255 bytes. */
+/** The most filters that an entry lists. With filters of 255 bytes, that keeps the entry within its size limit. */
 const MAX_FILTERS = 500;
 
 interface Debt<Subscription> {
@@ -27,7 +27,7 @@ export class OwedRetained<Subscription> {
   readonly #connection: number;
   /** The subscriptions whose retained messages have not all been sent. */
   readonly #unsent = new Set<Subscription>();
-  /** Maps a subscription to the topic of each message in flight to the subscription that the message was sent for. */
+  /** The retained messages in flight. The key is a subscription to the message's exact topic, and the value the one it was sent for. */
   readonly #inFlight = new Map<Subscription, Subscription>();
   #isChanged = false;
   #saved: Promise<void> | undefined;
@@ -38,7 +38,10 @@ export class OwedRetained<Subscription> {
     this.#connection = connection;
   }
 
-  /** Takes over what earlier connections have left. @param all the session's subscriptions with QoS 1 */
+  /**
+   * Returns the subscriptions whose retained messages earlier connections have not delivered, and takes them on.
+   * @param all the session's subscriptions with QoS 1
+   */
   resume(all: readonly Subscription[]): readonly Subscription[] {
     const stored = this.#debtAt(this.#keys.current)?.subscriptions ?? [];
     const owed = stored === 'all' ? all : stored;
@@ -89,7 +92,7 @@ export class OwedRetained<Subscription> {
     const connection = this.#connection;
     const { current, spare } = this.#keys;
     const previous = this.#debtAt(current);
-    // The session has been taken over, and its debt is no longer this connection's to state.
+    // A later connection has taken the session over, and its entry must not be overwritten.
     if (previous !== undefined && previous.connection > connection) return;
     const owed = [...this.#inFlight].flatMap(([topic, sentFor]) => (this.#unsent.has(sentFor) ? [] : [topic]));
     for (const subscription of this.#unsent) owed.push(subscription);

@@ -111,7 +111,10 @@ export class Publisher {
     return this.#route(message);
   }
 
-  /** A client that has left before it had a session may not retain a message if it has connected again. Its messages are delivered all the same. */
+  /**
+   * Retains a message. If the client left before it had a session and has connected again since, the message is not retained. That counts
+   * as success, so that the message is still delivered.
+   */
   #retain(message: MqttMessage): Promise<boolean> {
     const [, connection] = this.#writer;
     return this.#broker.retain(this.#client.vhost, message, this.#writer).catch((error: unknown) => {

@@ -53,7 +53,7 @@ export class Subscriptions {
   readonly #broker: Broker;
   readonly #client: Client;
   readonly #remote: RemoteClient;
-  /** Whether the client id had a connection, which may still hold messages or change subscriptions. */
+  /** Whether an earlier connection with this client id may still hold messages or change subscriptions. */
   readonly #isSuccessor: boolean;
   #queue: Queue | undefined;
   readonly #all = new FilterIndex<Subscription>();
@@ -68,7 +68,7 @@ export class Subscriptions {
   /** The subscriptions with retained messages still to send, and a promise for the end of the sending. */
   readonly #backlog = new Set<Subscription>();
   #retainedSent: Promise<void> | undefined;
-  /** Undefined unless the session has a queue that outlives the connection. */
+  /** Records the retained messages still to be delivered. Undefined unless the session has a queue that outlives the connection. */
   #owed: OwedRetained<Subscription> | undefined;
 
   constructor(broker: Broker, client: Client, { connection, evicted, isContested }: Connected) {
@@ -115,11 +115,12 @@ export class Subscriptions {
     if (this.#isDirect) this.#broker.direct.receivers.delete(this.#queue!.id);
     this.#broker.counts.subscriptions -= this.#all.size;
     this.#mailbox?.clear();
-    // Only a failed delivery tells the next connection that a message was in flight with a higher QoS than its subscription now has.
+    // After a subscription's QoS was lowered, the deliveries are returned as failed even if the client is not at fault. Only that tells
+    // the next connection that they were in flight with QoS 1, which they must keep.
     await Promise.all([this.outbox.close(isInterrupted && !this.#hasLoweredQos), this.#owed?.save()]);
   }
 
-  /** Call it about once a second. */
+  /** Does the periodic work: saves which retained messages are owed, and purges an overlong queue. Call it about once a second. */
   check(now: number): void {
     void this.#owed?.save();
     this.#shed(now);
@@ -363,7 +364,7 @@ export class Subscriptions {
       return true;
     }
     const sending = this.#sendingOf(message, () => publisherOf(stored), delivery.storedAt, delivery.redeliveries > 0);
-    // Only a message that was in flight with QoS 1 is released. It keeps that QoS, even if the subscription has been lowered since.
+    // A failed delivery shows that the message was in flight with QoS 1. It keeps that QoS, even if the subscription's was lowered since.
     const wasInFlight = (delivery.failures ?? 0) > 0 && message.qos === 1;
     if (sending === undefined || (sending.dup && sending.qos === 0 && !wasInFlight)) return false;
     this.outbox.send(message, wasInFlight ? { ...sending, qos: 1 } : sending, delivery);

@@ -217,7 +217,7 @@ export class Streams {
     if (conditions.ifEmpty && count > 0) throw new VarveError('QUEUE_NOT_EMPTY', `${where} is not empty`);
     if (topic !== undefined && !isAdopted(queue))
       await this.#node.cluster.deleteTopic(topic.name, { origin }).catch(unless('UNKNOWN_TOPIC'));
-    // A stream that has lost its topic must go too, whether or not the client still waits.
+    // Once the topic is deleted, the stream's queue must be deleted too, even if the client has gone. So `origin` is then left out.
     await engine.delete(queue, {}, topic === undefined || isAdopted(queue) ? origin : undefined);
     return count;
   }

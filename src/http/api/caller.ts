@@ -15,7 +15,7 @@ export class Caller implements Requester {
   readonly access: FullClientAccess;
   /** The user's RabbitMQ tags. */
   readonly tags: readonly string[];
-  /** The request's connection, unless the request is a GET or a HEAD. */
+  /** The request's connection, so that a change can be dropped once its client has gone. Undefined for a GET or a HEAD. */
   origin: Origin | undefined;
 
   constructor(name: string | null, access: FullClientAccess, tags: readonly string[] = []) {

@@ -71,7 +71,7 @@ export const groupRoutes = {
       caller.require('consume', { type: 'group', name: group });
       const requireTopic = (name: string): void => caller.require('consume', { type: 'topic', name });
       if (options.topic !== undefined) requireTopic(options.topic);
-      // The client's leaving closes this one's connections, and so the nodes drop what it has sent.
+      // If the HTTP client leaves, `signal` closes the admin client's connections, so the nodes drop a reset that is still on its way.
       const admin = new Admin({ node: data.node, requestTimeoutMs: RESET_TIMEOUT_MS, signal });
       try {
         // A dry run first, so that nothing changes unless every topic is allowed and every offset exists.

@@ -68,8 +68,8 @@ export async function currentQueues(data: ClusterData): Promise<OpenQueues> {
 }
 
 /**
- * Like `currentQueues`. For a change, it resolves only if the topology's leader answers and the client still waits: a node that has just
- * been cut off counts as current until its lease ends.
+ * Like `currentQueues`, but for a change it also waits for an answer of the topology's leader, and checks that the client still waits.
+ * `currentQueues` alone is not enough, since a node that has just been cut off counts as current until its lease ends.
  * @throws VarveError TIMEOUT, CHANGE_FAILED
  */
 export async function queuesToChange({ data, caller }: Call): Promise<OpenQueues> {
@@ -78,7 +78,7 @@ export async function queuesToChange({ data, caller }: Call): Promise<OpenQueues
   return opened;
 }
 
-/** A handler that refuses to act on a successor of the queue that its path names. */
+/** Like `inVhost`, but refuses the request if the queue in its path was deleted and created again while this node caught up. */
 export function onQueue(handle: (host: VirtualHost, request: Request) => ReturnType<Handler>): Handler {
   return async (request) => {
     const { topology } = (await request.data.openQueues()).engine;

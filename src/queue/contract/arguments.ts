@@ -31,7 +31,7 @@ const text = (min: number, max: number): Rule => ({
     typeof value === 'string' && value.length >= min && value.length <= max && !LONE_SURROGATE.test(value),
 });
 
-/** Follows a queue's name in an error. */
+/** The text that follows a deleted queue's name in an error message. */
 export const DELETED =
   'has been deleted. A new queue of that name is another queue: get it from declare() or topology.queue()';
 

@@ -2,23 +2,26 @@
 import type { Origin } from '../../concurrency/change-origin.js';
 import type { VarveError } from '../../main.js';
 
-/** The client connection of an owner. It must close the owner last, after it has released its consumers and deliveries. */
+/**
+ * The client connection that a `QueueOwner` stands for. It must close the owner only after it has released its consumers and deliveries,
+ * since the engine takes a closed owner to mean that the client holds nothing.
+ */
 export interface OwnerConnection {
   /** Whether the client has closed its socket, or the connection is ending for another reason. */
   hasLeft(): boolean;
-  /** Called when one of the owner's queues has ended with this node's session. */
+  /** Called when one of the owner's exclusive queues was deleted because this node's session had ended. */
   readonly onLost?: (error: VarveError) => void;
 }
 
-/** The number of a connection, and the queue whose entries it changes. See `Topology.fence`. */
+/** A queue's id, and the number of the client connection that changes the queue's topology entries. See `Topology.fence`. */
 export type Fence = readonly [queue: number, connection: number];
 
-/** What keeps a client's request from taking effect too late. */
+/** The conditions that keep a client's delayed request from undoing later changes. */
 export interface RequestGuard {
   /** The request is not sent again once this client has gone. */
   readonly origin?: Origin | undefined;
-  /** A change of the topology fails with SESSION_EXPIRED if a later connection has fenced the queue. */
+  /** The change fails with SESSION_EXPIRED if a later connection has called `Topology.fence` for the queue. */
   readonly fence?: Fence | undefined;
-  /** The topology's version when the request arrived. A removal spares an entry with a later `since`, and answers 'missing'. */
+  /** The topology's version when the request arrived. A removal keeps an entry that was added after it, and answers 'missing'. */
   readonly version?: number | undefined;
 }

@@ -13,7 +13,10 @@
 import { type Origin, refuseIfAbandoned } from '../../concurrency/change-origin.js';
 import type { Environment, MachineSession } from '../../main.js';
 
-/** How long a probe may take. Commands are held no longer, so that a second outage cannot carry them into a later session. */
+/**
+ * How long the check whether the session is alive may take. Commands are held back no longer than this, or a second outage could carry
+ * them into a later session when they are stale.
+ */
 const PROBE_MS = 5000;
 
 export type Submit<Command> = (command: Command, body?: Buffer, origin?: Origin) => Promise<unknown>;
@@ -37,12 +40,12 @@ export class RenewableSession<Command> {
     this.#submitToNext = submitToNext;
   }
 
-  /** False during a renewal, so that no command reaches the next session before the held ones. */
+  /** Whether the session has ended. It stays false during a renewal, so that no command reaches the next session before the held ones. */
   get isEnded(): boolean {
     return this.#held === undefined && this.#session.ended !== undefined;
   }
 
-  /** Defined while commands are held. Never rejects. */
+  /** While commands are held back, a promise for the end of the renewal; otherwise undefined. Never rejects. */
   get renewal(): Promise<void> | undefined {
     return this.#held && this.#renewal;
   }
@@ -51,7 +54,7 @@ export class RenewableSession<Command> {
   submit(command: Command, body?: Buffer, origin?: Origin): Promise<unknown> {
     const held = this.#held;
     if (held === undefined) return this.#submitNow(command, body, origin);
-    // The caller may reuse its buffer.
+    // The body is copied, since the caller may reuse its buffer while the command is held back.
     const copy = body && Buffer.from(body);
     return new Promise((resolve, reject) => {
       held.push((submit) => submit(command, copy, origin).then(resolve, reject));
@@ -95,7 +98,7 @@ export class RenewableSession<Command> {
   readonly #submitNow: Submit<Command> = (command, body, origin) => {
     if (origin === undefined) return this.#session.submit(command, body);
     const submit = (): Promise<unknown> => this.#session.submitChange(command, origin, body);
-    // The replicated state refuses a late change that has an identity.
+    // A change with a `changeId` need not be withdrawn when its client leaves, since the replicated state refuses late copies of it.
     if (origin.changeId !== undefined) return submit();
     let wasWithdrawn = false;
     const withdrawal = { isWithdrawn: () => (wasWithdrawn ||= origin.isAbandoned), substitute: this.#noOp };

@@ -7,7 +7,7 @@ export type Right = readonly [operation: Operation, resource: Resource, isImplie
 
 /** The client on whose behalf data is read, written or deleted. It may have disconnected. */
 export interface Requester {
-  /** The connection that waits for the answer, if a change is to be dropped once it has gone. @internal */
+  /** The client's connection. If it is set, a change is dropped once that connection has closed. @internal */
   readonly origin?: Origin | undefined;
   readonly access: Pick<FullClientAccess, 'allows' | 'isDenied' | 'denialsOf' | 'denied' | 'changed' | 'principal'>;
   /** The error with which the client's protocol reports a missing right. */

@@ -401,7 +401,7 @@ export interface TopologyEntry {
   readonly queue?: number | undefined;
   /** The entry is deleted with the last entry that has it as `parent`. */
   readonly autoDelete?: boolean | undefined;
-  /** The topology's version on the node that added the entry, which tells it from an earlier entry with its key. @internal */
+  /** The topology's version as the adding node saw it. It distinguishes the entry from an earlier one with the same key. @internal */
   readonly since?: number | undefined;
 }
 
@@ -416,7 +416,7 @@ export interface Topology {
   readonly isCurrent: boolean;
   /** Counts the changes that this node has seen. @internal */
   readonly version?: number;
-  /** Counts the leases that this node has gained after being without one. @internal */
+  /** How often `isCurrent` has become true. A rise shows that this node's copy may have been stale in between. @internal */
   readonly leaseCount?: number;
   /** Resolves when `isCurrent`. @throws VarveError CLOSED */
   whenCurrent(options?: AbortOptions): Promise<void>;
@@ -465,7 +465,7 @@ export interface QueueEngine {
   declare(name: string, settings?: QueueSettings, owner?: QueueOwner): Promise<Declaration>;
   /** Deletes a queue. @returns how many messages were ready; @throws VarveError QUEUE_IN_USE, QUEUE_NOT_EMPTY */
   delete(queue: Queue, options?: { readonly ifUnused?: boolean; readonly ifEmpty?: boolean }): Promise<number>;
-  /** For a client's change: see concurrency/change-origin.ts. @internal */
+  /** Like `delete`, but the deletion is dropped if the client `origin` has gone: see concurrency/change-origin.ts. @internal */
   delete(
     queue: Queue,
     options?: { readonly ifUnused?: boolean; readonly ifEmpty?: boolean },
@@ -473,7 +473,7 @@ export interface QueueEngine {
   ): Promise<number>;
   /** Drops the ready and delayed messages, and dead letters that wait for a target. @returns how many */
   purge(queue: Queue): Promise<number>;
-  /** For a client's change: see concurrency/change-origin.ts. @internal */
+  /** Like `purge`, but the purge is dropped if the client `origin` has gone: see concurrency/change-origin.ts. @internal */
   purge(queue: Queue, origin?: Origin): Promise<number>;
   /** The counts of a queue. */
   stats(queue: Queue): Promise<QueueStats>;
@@ -483,7 +483,7 @@ export interface QueueEngine {
   owner(): QueueOwner;
   /** @internal */
   owner(connection: OwnerConnection | undefined): QueueOwner;
-  /** Resolves once this node has released what its departed clients held. @internal */
+  /** Resolves once this node has released the consumers, messages and exclusive queues of clients that have disconnected. @internal */
   whenDeparted?(): Promise<void>;
   /**
    * Stores a message in each of these queues. The message is copied before this returns.
@@ -570,7 +570,7 @@ export interface TopicQueues {
   count(queue: Queue): Promise<number>;
   /** Deletes the queue; called instead of `QueueEngine.delete`. */
   delete(queue: Queue, conditions: { ifUnused: boolean; ifEmpty: boolean }): Promise<number>;
-  /** For a client's change: see concurrency/change-origin.ts. @internal */
+  /** Like `delete`, but the deletion is dropped if the client `origin` has gone: see concurrency/change-origin.ts. @internal */
   delete(queue: Queue, conditions: { ifUnused: boolean; ifEmpty: boolean }, origin?: Origin): Promise<number>;
   /** Checks the rights beyond that on the queue, such as on its topic. @throws the requester's refusal @internal */
   authorize?(requester: Requester, operation: Operation, queue: Queue): void;

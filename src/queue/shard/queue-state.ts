@@ -33,7 +33,7 @@ const MIN_DROPS = 4;
 const FORGET_IDS_MS = 1000;
 /** A queue that is held back by a session's quota retries at multiples of this interval, since other queues can free that quota too. */
 const QUOTA_RETRY_MS = 1000;
-/** How long an auto-delete queue waits for a remote client whose lost connection had its last consumer. */
+/** How long an auto-delete queue waits for a remote client to reconnect, after its last consumer ended with that client's connection. */
 const RECONNECT_MS = 10_000;
 /** How many sticky groups a queue remembers. */
 const REMEMBERED = 1024;
@@ -56,7 +56,7 @@ export interface Publication
 export interface Holder {
   readonly session: number;
   readonly id: number;
-  /** Undefined if the messages are handled in the node's own process. */
+  /** The remote client that the messages go to; undefined if they are handled in the node's own process. */
   client?: RemoteClient | undefined;
 }
 
@@ -132,8 +132,8 @@ export interface QueueCounters {
   /** When an auto-delete queue that waits for its client is deleted. */
   deleteAt?: number | undefined;
   /**
-   * How far interrupted deliveries have taken a drop-head queue beyond its limits. It drops nothing for that, since they are back only
-   * because a node failed or stopped. The excess shrinks as consumers take messages.
+   * How far interrupted deliveries, on their return, have taken a drop-head queue beyond its limits. The queue drops no messages for this
+   * excess, since it exists only because a node failed or stopped. The excess shrinks as consumers take messages.
    */
   excess?: { readonly count: number; readonly bodySize: number } | undefined;
   /** The number of the notice that announced the queue to the topology. */
@@ -401,7 +401,7 @@ export class QueueState implements HeapItem {
     const message = place === undefined ? this.#take(holder) : this.#takeAt(holder, place);
     if (message === undefined) return undefined;
     const number = this.#deliver(holder, 0, message, now);
-    // A client that fetches a message beside a single active consumer must not stop that consumer.
+    // A single active consumer waits for the unsettled deliveries of others. It must not wait for a message that a remote client fetches.
     if (holder.client !== undefined) this.#markHandedOver(this.holds.get(number)!);
     return number;
   }
@@ -419,7 +419,7 @@ export class QueueState implements HeapItem {
     else owner.count++;
   }
 
-  /** A deadline only ever moves later, which `#timeOut` relies on. */
+  /** Extends a delivery's deadline. It never moves the deadline earlier, which `#timeOut` relies on. */
   extend(hold: Hold, ms: number | undefined, now: number): void {
     const { ackTimeoutMs } = this.#settings;
     if (ackTimeoutMs !== undefined) hold.extendedTo = Math.max(hold.extendedTo, now + (ms ?? ackTimeoutMs));
@@ -510,7 +510,10 @@ export class QueueState implements HeapItem {
     return excess === undefined ? this.#exceeds(0, 0) : this.#exceeds(-excess.count, -excess.bodySize);
   }
 
-  /** The lane with the oldest ready message. Dropping in the order of delivery would drop each new message of a higher priority. */
+  /**
+   * The priority lane that a full queue drops from: the one with the oldest ready message. With `dropsByPriority` and before version 6, it
+   * is the highest lane, so a new message of a higher priority than the rest is dropped at once.
+   */
   #laneToDropFrom(): MessageList {
     const lanes = this.lanes.filter((lane) => lane.length > 0);
     if (this.#host.version < 6 || this.#settings.dropsByPriority) return lanes.at(-1)!;

@@ -130,7 +130,7 @@ export interface ShardCommands {
   attach(): FeedPosition;
   quota(quota: HoldQuota): void;
   consume(queue: number, consumer: number, settings: ConsumerSettings): null | ShardErrorCode;
-  /** Names the client of a consumer that began before version 5, also in its deliveries. It needs version 6. */
+  /** Sets the remote client of a consumer that started before version 5, and of its unsettled deliveries. It needs version 6. */
   identify(consumer: number, client: RemoteClient): void;
   /** Cancels the consumers of the client's earlier connections to this queue, and interrupts their deliveries. */
   takeOver(queue: number, client: RemoteClient): undefined | ShardErrorCode;

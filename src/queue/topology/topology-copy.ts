@@ -150,14 +150,20 @@ export class TopologyCopy implements Topology {
     return (await this.#change(['remove', key, ifUnused], guard)) as 'removed' | 'missing' | 'in-use';
   }
 
-  /** It does not wait for the other nodes' copies, since the earlier connection's node may be frozen with a valid lease. */
+  /**
+   * Unlike other changes, a fence waits only for this node's copy. The earlier connection's node may be frozen, and waiting for its copy
+   * would take until its lease ends.
+   */
   async fence(fence: Fence): Promise<void> {
     if (!this.#hasFences()) return;
     const { version } = await this.#submit(['fence', fence]);
     await this.#lifetime.retry('the queue topology', () => this.#catchUp(version));
   }
 
-  /** Call it when this node returns from an absence: see renewable-session.ts. */
+  /**
+   * Holds new commands back until the session is known to be alive or ended. Call it after a freeze or an outage: see
+   * renewable-session.ts.
+   */
   renewSession(): void {
     this.#commands?.flush();
     this.#session?.renew();

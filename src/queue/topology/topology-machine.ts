@@ -17,7 +17,7 @@ const RECENT_REMOVED_BYTES = 4 * 1024 * 1024;
 /** The memory that the index maps need for each queue or entry. */
 const INDEX_BYTES = 120;
 const PART_CHANGES = 256;
-/** The entries that hold the number of a queue's latest connection. They end with their queue. */
+/** The key prefix of the entries that hold the number of a queue's latest client connection. Each is deleted with its queue. */
 const FENCE_PREFIX = 'queue/fence/';
 
 export type TopologyCommand =

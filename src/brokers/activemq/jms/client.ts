@@ -176,7 +176,10 @@ export class Client implements Requester {
     });
   }
 
-  /** Like `inOrder`, for a change that would undo later ones if it ran after its client had given up. */
+  /**
+   * Like `inOrder`, but fails if the client has stopped waiting and closed its socket. The client may have continued on another socket,
+   * and `work` would undo what it did there.
+   */
   #unlessGivenUp(work: () => Promise<void>): Promise<void> {
     const origin = this.#transport.originOfRequest();
     return this.inOrder(async () => {
@@ -214,17 +217,20 @@ export class Client implements Requester {
       await this.#adopt(temporary, versionAtStart);
       if (!(await this.#claim(name, {})))
         throw new JmsError('InvalidClientID', `Client: ${this.clientId} already connected`);
-      // The topology still has this socket's claim, so its version is below any that shows the claim of a later socket.
+      // The topology's version serves as this socket's connection number. The topology still shows this socket's claim of the client id,
+      // so a socket that claims the id later gets a higher number.
       this.#remote = { id: JSON.stringify(this.#claimant), connection: this.#engine.topology.version! };
       this.#isSuccessor = isReconnection;
-      // Adopt again with that higher version. It refuses an abandoned socket whose node is slow, and whose request is still on its way.
+      // Adopt the temporary destinations again with that higher number. Otherwise the late request of an abandoned socket on a slow node
+      // could still take them away.
       await this.#adopt(temporary, this.#remote.connection);
     };
-    // A reconnection replaces the connection's other socket, which may be a later one.
+    // A reconnection takes the client id from the connection's other socket. If the client has given up on this socket, that other one may
+    // be the socket that it now uses.
     return isReconnection ? this.#unlessGivenUp(claim) : this.inOrder(claim);
   }
 
-  /** Tells that the broker is about to close the connection for reasons of its own. Its deliveries then do not count as failed. */
+  /** Notes that the broker is about to close the connection through no fault of the client, so its deliveries do not count as failed. */
   interrupt(): void {
     this.#isInterrupted = true;
   }
@@ -686,7 +692,7 @@ export class Client implements Requester {
     return new Pacer(this.#transport.environment).filter(this.#engine.topology.queues(), isOwn);
   }
 
-  /** Keeps temporary destinations, with the replies that have arrived since their socket broke. Fails if a later socket has them. */
+  /** Takes over the temporary destinations of earlier sockets, with their messages. Fails if a later socket has taken them. */
   async #adopt(queues: readonly Queue[], version: number): Promise<void> {
     await Promise.all(
       queues.map(async (queue) => (await this.#owner.adopt?.(queue, version)) && this.#claims.add(queue.id)),

@@ -224,8 +224,9 @@ export class Consumer {
     // Detach first, or the consumer would be reassigned messages that it returns. An exclusive consumer detaches last,
     // or its successor would get later messages before the returned ones.
     const work: Promise<unknown>[] = this.#setup.options.single ? [] : detach();
-    // A closing session or connection reports one sequence for all its consumers, so the others' earlier messages may never have been seen.
-    // Like ActiveMQ, count no attempt for them. They are marked all the same, since they may also have been seen.
+    // A closing session or connection reports one `lastSeen` for all its consumers. If that dispatch was another consumer's, the
+    // application may or may not have seen this one's earlier messages. They are marked as redelivered but, as in ActiveMQ, count no
+    // failed attempt.
     const isLastSeenOwn = lastSeen === Infinity || this.find(lastSeen) !== undefined;
     for (const { sequence, delivery, isEnlisted } of this.pending()) {
       invariant(!isEnlisted || this.#seen.has(sequence), 'a dispatch that a transaction has acknowledged is unseen');

@@ -280,7 +280,7 @@ export class Channel {
     }
   }
 
-  /** The step for a method that arrives now: see late-requests.ts. */
+  /** Returns the step that executes a method. Call it when the method arrives, so that a late one can be dropped: see late-requests.ts. */
   #stepOf(method: Method): Step {
     if (!endsWithClient(method)) return () => this.#execute(method);
     const origin = this.connection.originOfRequest();
@@ -292,7 +292,8 @@ export class Channel {
     const runIfAwaited = async (): Promise<void> => {
       if (!(await origin.hasGivenUp())) await this.#guarded(method.name, run)();
     };
-    // A failure would close the connection, and drop the messages that a client which has left sent after this method.
+    // Errors are ignored once the client has given up. They would close the connection, and so drop the messages that the client published
+    // after this method.
     const unlessGivenUp = (error: unknown): void => {
       if (!origin.isAbandoned) throw error;
     };

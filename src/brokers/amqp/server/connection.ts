@@ -75,7 +75,9 @@ export class AmqpConnection implements FrameHandler {
   hasFailed = false;
   /** Whether the broker has closed the connection through no fault of the client, so that its deliveries have not failed. */
   isInterrupted = false;
-  /** Whether the client is the library of Celery, whose prefetch has a rule of its own: see consumers.ts. */
+  /**
+   * Whether the client is py-amqp, Celery's library. Its `basic.qos` can also raise the prefetch of running consumers: see consumers.ts.
+   */
   isPyAmqp = false;
   readonly #broker: AmqpBroker;
   readonly #transport: BrokerConnection;
@@ -89,7 +91,7 @@ export class AmqpConnection implements FrameHandler {
   #current: Channel | undefined;
   #heardAtMs = 0;
   #sentAtMs = 0;
-  /** When this node last had its lease on the topology, or the connection had no exclusive queue. */
+  /** The last time at which this node's topology was known to be current, or the connection had no exclusive queue. See `#checkLease`. */
   #leasedAtMs = 0;
   #finished: Promise<void> | undefined;
   /** When `connection.close-ok` was sent. The client must close the socket first, or the Go client reports an error. */
@@ -395,7 +397,11 @@ export class AmqpConnection implements FrameHandler {
     }
   }
 
-  /** A node that stays cut off never hears that its exclusive queues were deleted. @throws AmqpError CONNECTION_FORCED */
+  /**
+   * Ends a connection with exclusive queues once this node has been cut off for `QUORUM_WAIT_MS`. The cluster deletes such a node's
+   * exclusive queues, and the node cannot learn of that while it stays cut off.
+   * @throws AmqpError CONNECTION_FORCED
+   */
   #checkLease(): void {
     const { engine, owner } = this.#host!;
     if (engine.topology.isCurrent || !owner.hasQueues) this.#leasedAtMs = this.nowMs;

@@ -65,7 +65,7 @@ export class Consumers {
   /** The prefetch limit of consumers that start from now on; 0 means no limit. */
   #consumerPrefetch = 0;
   #channelPrefetch = 0;
-  /** The prefetch to which Celery has raised its running consumers, or 0. None gets less than it started with. */
+  /** The prefetch to which Celery has raised its running consumers, or 0. A consumer that started with a higher one keeps that. */
   #raisedPrefetch = 0;
   #pushedCount = 0;
   #lastSettlement: Promise<unknown> | undefined;

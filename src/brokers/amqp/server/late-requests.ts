@@ -11,7 +11,7 @@ import { qualify, withoutLineBreaks } from '../../../exchange/routing/names.js';
 import type { VirtualHost } from '../../../exchange/virtual-host.js';
 import type { Method, MethodName } from '../protocol/methods.js';
 
-/** `basic.get` and `basic.consume` remove messages if they need no acknowledgement. */
+/** The methods that can remove something. `basic.get` and `basic.consume` do so if their messages need no acknowledgement. */
 const DESTRUCTIVE: ReadonlySet<MethodName> = new Set<MethodName>([
   ...(['queue.delete', 'queue.purge', 'queue.unbind', 'exchange.delete', 'exchange.unbind'] as const),
   ...(['basic.get', 'basic.consume'] as const),
@@ -20,22 +20,27 @@ const CONSTRUCTIVE: ReadonlySet<MethodName> = new Set<MethodName>([
   ...(['queue.declare', 'queue.bind', 'exchange.declare', 'exchange.bind'] as const),
 ]);
 
-/** A declaration that awaits no answer is kept, since the messages that its client has sent after it may need it. */
+/**
+ * Whether a method is dropped if its client has given up. A declaration or binding with `noWait` is not, since the messages that the
+ * client has sent after it may need it.
+ */
 export function endsWithClient(method: Method): boolean {
   return DESTRUCTIVE.has(method.name) || (CONSTRUCTIVE.has(method.name) && !('noWait' in method && method.noWait));
 }
 
 /**
- * Notes the object of a request that arrives now.
+ * Remembers which queue, exchange or binding a request names at its arrival.
  * @param lastQueue the queue that an empty name stands for
- * @returns a function to call right before the request runs, which throws AmqpError CONNECTION_FORCED if the object has a successor
+ * @returns a function to call right before the request runs. It throws AmqpError CONNECTION_FORCED if this node's topology was out of date
+ * meanwhile, and the name now means another object
  */
 export function pinTarget(host: VirtualHost, method: Method, lastQueue: string): () => void {
   const { topology } = host.engine;
   const { leaseCount } = topology;
   const pinned = targetOf(host, method, lastQueue);
   return () => {
-    // Under an unbroken lease, another object is the work of a concurrent request, such as an earlier one of this channel.
+    // If this node's topology has been current throughout, a different object is no error: a concurrent request has created it, such as an
+    // earlier one of this channel.
     if (topology.leaseCount === leaseCount || (targetOf(host, method, lastQueue) ?? pinned) === pinned) return;
     const detail = `${method.name} was not executed: its object was created while this node was cut off from the cluster`;
     throw new AmqpError('CONNECTION_FORCED', detail);

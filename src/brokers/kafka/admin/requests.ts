@@ -12,7 +12,10 @@ export interface Outcome {
   readonly errorMessage: string | null;
 }
 
-/** One deadline for all items of a request, which also ends when the client leaves. @returns a function that gives the time left */
+/**
+ * Sets one deadline for all items of a request.
+ * @returns a function that gives an item's retry options: the time left, and the client's connection, whose closing ends the retries
+ */
 export function deadlineOf({ node, connection }: RequestContext, timeoutMs = 0): () => RetryOptions {
   const { environment } = node;
   const end = environment.monotonic() + (timeoutMs > 0 ? timeoutMs : DEFAULT_TIMEOUT_MS);

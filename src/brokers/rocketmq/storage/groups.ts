@@ -241,7 +241,10 @@ export class Groups implements GroupStore {
     return this.#send(command) as Promise<Answer>;
   }
 
-  /** An administrator's change follows this node's earlier commands. It avoids the session, which would send it after its client has gone. */
+  /**
+   * Submits an administrator's change after this node's earlier commands. It bypasses the state machine session, which would keep
+   * resending the change after its client has gone.
+   */
   async #change(command: GroupCommand, origin: Origin | undefined): Promise<unknown> {
     if (origin === undefined) return this.#submit(command);
     this.#writeOffsets();

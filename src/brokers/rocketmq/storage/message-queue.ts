@@ -214,8 +214,8 @@ export class MessageQueue {
   }
 
   /**
-   * The queue's present end, for a page that may have come from a follower or from the cache. The leader finds it by a read, which saves
-   * the round of heartbeats that `bound` costs. From another node, that read would fetch a whole batch.
+   * The queue's present end, for a page that may have come from a follower or from the cache. On the leader, a read finds it without the
+   * round of heartbeats that `bound` costs. Other nodes use `bound`, since their read would fetch a whole batch over the network.
    */
   async endAfter({ end }: Page): Promise<number> {
     if (this.partition.leader !== this.#node.options.nodeId) return this.bound('end');
