@@ -35,7 +35,10 @@ const BINDINGS = {
 
 /** The libraries that only pass a call on to `node:fs`. */
 const WRAPPER = /(^|[(/])node_modules\/(graceful-fs|fs-extra|jsonfile|universalify|mz|thenify|pify)\//;
-/** A helper that writes and its caller tell sites apart. Further frames would mostly split one site by the request that led there. */
+/**
+ * How many stack frames identify a call site: the function that writes, and its caller. More would mostly split one site by the request
+ * that led there.
+ */
 export const SITE_FRAMES = 2;
 
 export const isWrapper = (frame: string): boolean => WRAPPER.test(frame);
@@ -51,7 +54,8 @@ export function framesOf(stack = ''): string[] {
     const where = `${relative('', file)}:${line}`;
     frames.push(name ? `${name} (${where})` : where);
   }
-  // Wrappers must not crowd out the store's frames. The innermost stay, since released names of findings have them.
+  // Frames of wrapper libraries are dropped, or they could use up the limit. The innermost frames always stay, since earlier releases
+  // named findings after them and users may have accepted those names.
   return frames.filter((frame, i) => i < SITE_FRAMES || !isWrapper(frame)).slice(0, FRAMES_MAX);
 }
 

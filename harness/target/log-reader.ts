@@ -19,7 +19,9 @@ export class LogReader {
   next = 0;
   readonly #node: NodeClients;
   #mark = 0;
-  /** A rewound consumer gets a new name, since none may go back. */
+  /**
+   * Counts the rewinds, each of which gives the consumer a new name. The history's checker would report a consumer that reads backwards.
+   */
   #rewinds = 0;
   /** Set from a rewind until the consumer has reached the end of the log again. */
   #onEnd: (() => void) | undefined;
@@ -46,7 +48,10 @@ export class LogReader {
     this.#mark = this.next;
   }
 
-  /** Returns the consumer at the tail to its mark. Resolves once it has reached the end again, which it never does on a dead node. */
+  /**
+   * Moves the consumer back to where it was at the call of `mark`. Resolves once it has reached the end of the log again, which it never
+   * does on a dead node.
+   */
   rewind(): Promise<void> {
     this.#rewinds++;
     this.next = this.#mark;

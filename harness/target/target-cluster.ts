@@ -177,7 +177,8 @@ export class TargetCluster {
   }
 
   /**
-   * Sends the stop signal, and accepts any exit code. No target promises a quick stop, so a node that outlasts the patience is killed.
+   * Sends the stop signal, and accepts any exit code. No target promises a quick stop, so a node that still runs after `patienceMs` is
+   * killed.
    * @returns a warning if the node was killed
    */
   async stop(id: number): Promise<string | undefined> {

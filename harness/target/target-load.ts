@@ -60,7 +60,7 @@ export class TargetLoad {
   readonly #last = new Map<number, Sent>();
   /** Set during a surge, and called at each acknowledgement. */
   #onSurge: (() => void) | undefined;
-  /** Sends a record through each node whose producer is connected. */
+  /** For each node whose producer is connected, a function that sends one record through it. */
   readonly #senders = new Map<number, () => Sending | undefined>();
   /** The records that each node served in the last complete read of the log. */
   #served: readonly ReadonlySet<string>[] = [];
@@ -181,7 +181,10 @@ export class TargetLoad {
     for (const reader of this.#readers) reader.mark();
   }
 
-  /** Has the consumers of these nodes read all records since the mark again. It stays pending while one of them gets no answer. */
+  /**
+   * Makes the consumers of these nodes read again all records since the call of `mark`. The promise stays pending while one of them gets
+   * no answer.
+   */
   async reread(ids: readonly number[]): Promise<void> {
     await Promise.all(ids.map((id) => this.#readers[id - 1]!.rewind()));
   }
@@ -241,7 +244,7 @@ export class TargetLoad {
     this.losses.audited(begin, (value) => found.every((values) => values.has(value)));
   }
 
-  /** The nodes that have and that lack a record, by the last complete read of the log. A queue has neither. */
+  /** Which nodes served a record in the last complete read of the log, and which did not. Both lists are empty if the target is a queue. */
   copiesOf(value: string): { have: number[]; lack: number[] } {
     const ids = this.#cluster.nodeIds.slice(0, this.#served.length);
     const has = (id: number): boolean => this.#served[id - 1]!.has(value);

@@ -27,12 +27,12 @@ export class ChangeSender {
     const { monotonic } = this.#environment;
     return this.#numbers.run(async (idAt) => {
       let identity: Buffer[] | undefined;
-      /** Closes the connections on which an attempt is still unanswered. */
+      /** One function for each attempt that got no answer, which closes the connection that it was sent on. */
       const withdrawals: (() => void)[] = [];
       const send: Send = async (link, header, timeoutMs) => {
         const deadline = monotonic() + timeoutMs;
         const leftMs = (): number => Math.max(1, deadline - monotonic());
-        // The node's feature level is known only from its handshake.
+        // Wait for the connection, since only its handshake tells whether the node's feature level supports change identities.
         if (!link.isOpen && !(await link.opensWithin(timeoutMs)))
           throw new VarveError('CONNECTION_LOST', `${link.address} has not answered yet`);
         const isIdentified = supports(link.featureLevel, 'change-identities');
@@ -45,8 +45,9 @@ export class ChangeSender {
       try {
         return await attempts(send);
       } finally {
-        // A node that still holds a copy must learn that nobody waits for it. Even after a success, no log may know this identity: the
-        // cluster may be below its feature level, or the change may have needed no entry.
+        // Closing a connection tells a node that still holds an unanswered attempt to drop it. This is needed even after a success, since
+        // no log may have stored the identity that would stop a repeat: the cluster's feature level may be too low, or the change may have
+        // needed no entry.
         for (const withdraw of withdrawals) withdraw();
       }
     });
@@ -58,7 +59,7 @@ function withdrawalOn({ connection, address }: NodeLink): () => void {
   return () => connection?.destroy(new VarveError('CONNECTION_LOST', `${address} has not answered a change`));
 }
 
-/** The cluster's time, as one node knows it. The client's own clock may be wrong by any amount. */
+/** Asks a node for the cluster's time. The client's own clock may be wrong by any amount. */
 async function timeOf(link: NodeLink, timeoutMs: number): Promise<number> {
   const [time] = (await link.request(FrameType.Clock, [], timeoutMs)).header;
   if (Number.isSafeInteger(time)) return time as number;

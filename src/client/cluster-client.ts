@@ -468,7 +468,7 @@ export class ClusterClient {
 
   #newLink(address: BrokerAddress, nodeId?: number): NodeLink {
     const { node, tls } = this.#options;
-    // A node's client reaches the other nodes as that node does, unless it has certificates of its own.
+    // A client that was given a `node` but no `tls` connects to the other nodes with that node's certificate.
     const remote = tls === undefined && node?.options.tls !== undefined ? node.peerTransport : this.#transport;
     return new NodeLink({
       ...address,

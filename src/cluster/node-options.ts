@@ -251,7 +251,7 @@ export const FLUSH_MODES: readonly string[] = ['sync', 'async', 'none'];
 interface IntegerOption {
   readonly min: number;
   readonly max: number;
-  /** Without one, the option may stay undefined. */
+  /** An option without a default may stay undefined. */
   readonly default?: number;
   /** The default turns the feature off, and is valid outside the range. */
   readonly isOffByDefault?: true;

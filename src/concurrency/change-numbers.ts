@@ -6,11 +6,11 @@ export class ChangeNumbers {
   readonly #environment: Environment;
   #caller: string | undefined;
   #next = 0;
-  /** The changes that have begun and not ended, in ascending order. */
+  /** The sequence numbers of the changes that have begun and not ended, in ascending order. */
   readonly #awaited = new Set<number>();
-  /** The changes that have failed while an earlier one is awaited. A copy of each may still be on its way. */
+  /** The sequence numbers of changes that failed while an earlier one was unfinished. A request for each may still be on its way. */
   #failed: number[] = [];
-  /** The changes that wait for room in the window, in call order. */
+  /** The changes that may not begin yet because of `CHANGE_WINDOW`, in call order. */
   readonly #waiting: (() => void)[] = [];
 
   constructor(environment: Environment) {

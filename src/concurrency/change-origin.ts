@@ -10,10 +10,13 @@
 import { VarveError } from '../errors/errors.js';
 import { type Environment, turn } from '../system/environment.js';
 
-/** The most changes that a caller may begin while an earlier one is awaited. It bounds the answers that a machine keeps for it. */
+/**
+ * The most changes that a caller may begin while an earlier one is unfinished. It bounds the answers that a state machine keeps per
+ * caller.
+ */
 export const CHANGE_WINDOW = 1024;
 
-/** Identifies a change, and is the same in all its copies. Logs store it, so its fields cannot change. */
+/** Identifies an administrative change, and is the same in every retry of it. Logs store it, so its fields cannot change. */
 export type ChangeId = readonly [
   caller: string,
   /** The cluster's time before the first copy was sent. It only decides when the caller is forgotten. */
@@ -25,16 +28,16 @@ export type ChangeId = readonly [
   failed: readonly number[],
 ];
 
-/** The client of a request. A listener's connection is one. */
+/** The client that has sent a request. A listener's connection object can serve as one. */
 export interface Origin {
-  /** Whether the client is known to have closed its connection. After a freeze, that is known only a moment later. */
+  /** Whether the client is known to have closed its connection. A process that was frozen knows that only after `whenSocketsRead`. */
   readonly isAbandoned: boolean;
   readonly changeId?: ChangeId | undefined;
 }
 
 /**
- * A process that wakes from a freeze runs its timers first, then reads what a client has sent, and finds the end of the connection with
- * the next read. So this lets the event loop poll the sockets twice.
+ * Lets the event loop poll the sockets twice, so that a connection that its client has closed is noticed. A process that wakes from a
+ * freeze runs its timers first, then reads what the client has sent, and finds the end of the connection only with the next read.
  */
 export async function whenSocketsRead(environment: Environment): Promise<void> {
   await turn(environment);
@@ -48,7 +51,7 @@ export async function requireAwaited(environment: Environment, origin: Origin | 
   refuseIfAbandoned(origin);
 }
 
-/** Like `requireAwaited`, by what is known now. It ends retries that fail before they come to that check. */
+/** Like `requireAwaited`, without polling the sockets first. It stops a retry loop whose attempts all fail before they reach that check. */
 export function refuseIfAbandoned(origin: Origin | undefined): void {
   if (origin?.isAbandoned) throw new VarveError('CHANGE_FAILED', 'the change was dropped, since its client has gone');
 }
@@ -82,7 +85,7 @@ export function refuseSuccessor<Id>(
 
 /**
  * Checks a change's identity that has arrived over a connection.
- * @param now limits `since`, or a caller could make a table forget the future
+ * @param now the upper limit for `since`. Once a table of callers had forgotten a caller with a future time, it would refuse all new ones
  * @throws VarveError PROTOCOL_ERROR
  */
 export function readChangeId(value: unknown, now: number): ChangeId {

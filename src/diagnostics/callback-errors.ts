@@ -5,7 +5,7 @@ import type { NodeEvent } from './node-event.js';
 /** The events that may carry the error of a user's callback, besides those with a `stack`. */
 const CALLBACK_EVENTS: ReadonlySet<string> = new Set(['authorize-failed', 'queue-work-failed']);
 
-/** JavaScript can throw any value. */
+/** Turns whatever a callback has thrown into an Error, since JavaScript can throw any value. */
 export function asError(thrown: unknown): Error {
   if (thrown instanceof Error) return thrown;
   const message = typeof thrown === 'string' ? thrown : (thrown as Partial<Error> | null | undefined)?.message;
@@ -16,7 +16,7 @@ export function isThenable(value: unknown): value is PromiseLike<unknown> {
   return typeof (value as Partial<PromiseLike<unknown>> | null | undefined)?.then === 'function';
 }
 
-/** The last resort, for an error that has no handler or whose handler has thrown. */
+/** Emits an error as a process warning. This is the last resort, for an error that has no handler or whose handler has thrown. */
 export function warn(error: Error): void {
   process.emitWarning(error.message, { type: 'VarveWarning', detail: error.stack ?? '' });
 }
@@ -31,7 +31,7 @@ export function callSafely(callback: () => unknown, report: (error: Error) => vo
   }
 }
 
-/** The event for the error of a callback that has no other. */
+/** The event that reports an exception of a user's callback, unless that callback has an event of its own. */
 export function callbackFailed(callback: string, { message, stack }: Error): NodeEvent {
   return { level: 'error', event: 'callback-failed', details: { callback, message, stack } };
 }

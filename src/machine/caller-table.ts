@@ -16,13 +16,16 @@ import type { ChangeId } from '../concurrency/change-origin.js';
 import { type ErrorCode, invariant, VarveError } from '../errors/errors.js';
 import { pack, unpack } from './values.js';
 
-/** The table forgets its oldest callers above this size, which is some 12,000 runs of the CLI. It is part of the log's format. */
+/**
+ * Above this size, which holds some 12,000 runs of the CLI, the table forgets its oldest callers. All replicas must forget the same ones,
+ * so the value is part of the log's format.
+ */
 const MAX_BYTES = 2 * 1024 * 1024;
 /** How long a caller is remembered after its last change began. It is part of the log's format too. */
 const MAX_AGE_MS = 86_400_000;
 const CALLER_BYTES = 128;
 const OUTCOME_BYTES = 32;
-/** A refusal counts as this much, since replicas of two releases may word it differently and must still forget the same callers. */
+/** The size that is counted for any refusal. Replicas of two releases may word one differently, and must still forget the same callers. */
 const REFUSAL_BYTES = 256;
 
 /** The answer to a change record. It is plain data, unlike the errors that some machines answer with. */
@@ -47,7 +50,7 @@ const REFUSAL_PREFIX = pack(['refused', '', '']).toString('latin1').slice(0, -2)
 interface Caller {
   /** The latest `since` of the caller's changes. */
   since: number;
-  /** Changes below this sequence number have ended for the caller. */
+  /** The caller no longer waits for the changes below this sequence number. */
   firstAwaited: number;
   /** The encoded outcomes by sequence number, as Latin-1 text, which keeps no buffer alive. Empty for a change that was given up. */
   readonly outcomes: Map<number, string>;
@@ -114,7 +117,10 @@ export class CallerTable {
     return outcome;
   }
 
-  /** Forgets by `since`, not by the order of arrival: a caller that was stamped by a clock in the future would lock out all others. */
+  /**
+   * Forgets the caller with the earliest `since`. Going by arrival could forget one whose time is in the future, and every new caller with
+   * an earlier time would then be refused.
+   */
   #forgetOldest(): void {
     let oldest: [string, Caller] | undefined;
     for (const row of this.#callers) if (oldest === undefined || row[1].since < oldest[1].since) oldest = row;

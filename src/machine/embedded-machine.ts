@@ -16,7 +16,7 @@ export function runMachine<Machine extends AnyStateMachine>(
   machine: Machine,
   options?: MachineOptions,
 ): RunningMachine<Machine> {
-  // Turns on the decoder's addon (values.ts). The machine decodes the same values without it.
+  // Importing msgpackr enables its native addon, which speeds up the decoder in values.ts. Decoding gives the same values without it.
   import('msgpackr').catch(() => {});
   checkMachineLog(log);
   return new RunningMachine(new EmbeddedMachineLog(log), machine, options);

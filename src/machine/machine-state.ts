@@ -77,7 +77,7 @@ export class MachineState<Machine extends AnyStateMachine> {
   isPartial = false;
   #callers = new CallerTable();
   #time = 0;
-  /** The timestamp of the entry that is being applied. Unlike the time, it goes back with the leader's clock. */
+  /** The timestamp of the entry that is being applied. Unlike `#time`, it goes back if the leader's clock does. */
   #timestamp = 0;
   #version = 1;
   #request: OpenRequest | undefined;

@@ -19,7 +19,7 @@ export class SnapshotSearch {
   /** The offsets [#from, #next) have been searched. */
   #from = -1;
   #next = -1;
-  /** The parts of the newest snapshot whose end was seen. A span of fewer offsets cannot hold it. */
+  /** The number of parts of the newest snapshot whose last part was found. The search must span at least that many offsets. */
   #parts = 0;
 
   constructor(log: CommittedLog, environment: Environment) {

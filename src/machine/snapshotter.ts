@@ -168,9 +168,9 @@ export class Snapshotter {
     // Reuse one buffer for all parts: V8 collects the whole heap whenever buffers have grown by 64 MiB, and the parts count towards that.
     const value = Buffer.allocUnsafe(PART_HEADER_BYTES + parts[0]!.length);
     for (let index = 0; parts.length > 0; index++) {
-      // Only the next part tells whether this one is the last.
+      // Encode one part ahead, since each part must say whether it is the last.
       await encodeUpTo(2);
-      // A leader in between may have trimmed the log beyond this state.
+      // Stop if the term has changed: another leader may meanwhile have trimmed records that this snapshot still needs.
       this.#checkLeading(term);
       const bytes = parts.shift()!;
       await append(encodePart({ asOf, logStart, index, isLast: parts.length === 0, bytes }, value));

@@ -12,13 +12,16 @@ export interface Withdrawal {
   readonly substitute: unknown;
 }
 
-/** The bytes of a request for its next attempt. @param commands one item for each command of the request */
+/**
+ * The bytes of a request for its next attempt, with each withdrawn command replaced by its substitute.
+ * @param commands one item for each command of the request
+ */
 export function withSubstitutes(bytes: Buffer, commands: readonly { readonly withdrawal?: Withdrawal }[]): Buffer {
   if (!commands.some(({ withdrawal }) => withdrawal?.isWithdrawn())) return bytes;
   const builder = new BatchBuilder();
-  // A leader in this process may have stamped the batch and not yet renewed its CRC.
+  // The CRC is renewed first, since a leader in this process may have changed the batch in place without doing so.
   forEachRecord(withNewCrc(bytes), 0, bytes.length, (_offset, _time, source, key, keyLength, start, length) => {
-    // The first record is the request's own.
+    // The batch's first record describes the request, so the commands begin with the second.
     const withdrawal = commands[builder.count - 1]?.withdrawal;
     const body = keyLength < 0 ? null : source.subarray(key, key + keyLength);
     if (withdrawal?.isWithdrawn()) builder.append(0, null, encodeRecord(MachineRecord.Command, withdrawal.substitute));

@@ -174,8 +174,9 @@ export const FrameType = {
 export type FrameType = (typeof FrameType)[keyof typeof FrameType];
 
 /**
- * The requests that always are administrative changes. From feature level 11, a client puts the identity of a change into the frame's
- * body, as JSON: see concurrency/change-origin.ts. So it does for those BrokerGroups, CommitPositions and ChannelCall requests that are.
+ * The request types that are always administrative changes. From feature level 11, a client puts the identity of a change into the frame's
+ * body, as JSON: see concurrency/change-origin.ts. It does the same for a BrokerGroups, CommitPositions or ChannelCall request that is an
+ * administrative change.
  */
 export const CHANGES: ReadonlySet<number> = new Set([
   FrameType.Command,

@@ -10,9 +10,9 @@ const PATHS: ReadonlySet<string> = new Set([
   ...['certFile', 'keyFile', 'caFile', 'jwksFile', 'jwksTokenFile'],
 ]);
 const GROUPS_OF_PATHS: ReadonlySet<string> = new Set(['tls', 'tokens']);
-/** Objects that the caller implements, and whose state a copy would split. */
+/** The options that are not copied. The caller implements these objects, and a copy would not share their state. */
 const SHARED: ReadonlySet<string> = new Set(['objectStore', 'machines']);
-/** Deeper values are shared, which ends a cycle. */
+/** Values that are nested more deeply are not copied, so that a cyclic object cannot cause endless recursion. */
 const MAX_DEPTH = 8;
 const URL_SCHEME = /^\s*[a-z][a-z\d+]+:\/\//i;
 

@@ -59,7 +59,7 @@ export function builtin<Name extends keyof LazyModules>(name: Name): LazyModules
 
 /** The addon files of the package at `root`, in the order to try them. A local build comes first, since it fits this machine. */
 export function addonFiles(root: string, platform: string): string[] {
-  // An addon for the other C library may load, and crash later.
+  // Only the addon for this system's C library is tried. One that was built for the other (glibc or musl) may load, and crash later.
   const prebuilt = join(root, 'prebuilds', platform, usesMusl() ? 'varve.musl.node' : 'varve.node');
   return [join(root, 'build', 'Release', 'varve.node'), prebuilt].filter((file) => existsSync(file));
 }

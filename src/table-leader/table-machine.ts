@@ -60,26 +60,30 @@ export interface TableHost extends PinHost, ReclaimerHost {
   /** Whether every replica's code knows the machine version that this feature needs. */
   mayUpgrade(feature: 'large-table-batches' | 'packed-tables' | 'table-streams'): boolean;
   keepHeadroom(): Promise<DiskRoom>;
-  /** Turns corruption into another error while an intact replica can take over. */
+  /** Maps the error of a failed read. It turns CORRUPT_LOG into another error if a replica with intact data can take over. */
   readFailure?(error: VarveError): VarveError;
 }
 
-/** `ValueReclaimer` decides when to take snapshots, since most bytes of the commands stay in the log anyway. */
+/**
+ * Turns off the usual snapshots by log size. `ValueReclaimer` decides when to take one, since most bytes of the commands are values that
+ * stay in the log anyway.
+ */
 export const TABLE_MACHINE_OPTIONS: Required<MachineOptions> = { snapshotBytes: Number.MAX_SAFE_INTEGER };
 
-/** Beyond this, the session that has been idle longest is ended. Its handle opens another with its next write. */
+/** Above this many sessions, the one that has been idle longest is ended. Its handle opens another with its next write. */
 const MAX_SESSIONS = 4096;
 /** A handle of 0.4.0 needs each revision in one reply, which may have this size. An item takes up to 32 bytes besides its content. */
 const OLD_REPLY = { bytes: 4 * MAX_CALL_BYTES, itemBytes: 32 };
-/** No handle chooses this nonce. */
+/** The nonce of a session that the leader opens for itself. No handle chooses it. */
 const LEADER_NONCE = 0;
 /** The index of an `Item`'s value, which the leader replaces in place. */
 const ITEM_VALUE = 1;
 const DUTIES_MS = 1000;
 const DISK_CHECK_MS = 100;
 /**
- * The history gives way when the disk is low: commands then state this segment size, of which it keeps two. That lasts for `ms` after the
- * disk was last low. A put that the disk has no room for waits up to `waitMs` for the space that this frees.
+ * When the disk is low, the history of changes is shortened to free space: the leader's commands then carry this `segmentBytes`, and the
+ * history keeps two segments' worth. That lasts for `ms` after the disk was last low. A put that the disk has no room for waits up to
+ * `waitMs` for the freed space.
  */
 const SHORT_HISTORY = { segmentBytes: 1024 * 1024, ms: 5 * 60_000, waitMs: 5000 };
 
@@ -88,7 +92,10 @@ export class TableMachine extends TableState {
   readonly #host: TableHost;
   readonly #builder = new BatchBuilder();
   readonly #watches: WatchGroups;
-  /** The sessions whose request this replica has submitted. Nobody would read or release the pins of any other. */
+  /**
+   * The sessions whose current request this replica has submitted. Only their reads are pinned here, since no other handle would use or
+   * release a pin on this replica.
+   */
   readonly #submitted = new Set<number>();
   /** When this leader last heard from each session. */
   #heardAt = new Map<number, number>();
@@ -96,12 +103,12 @@ export class TableMachine extends TableState {
   #disk: DiskLevel = 'ample';
   #diskCheckedAt = -Infinity;
   #diskLowAt = -Infinity;
-  /** Resolves when the history has given way, and the disk has had time to show it. */
+  /** Resolves when the history has been shortened, and the disk has free space again or the wait for that has timed out. */
   #shortening: Promise<void> | undefined;
   #running!: RunningMachine<TableState>;
   #values!: ValueReader;
   #reclaimer!: ValueReclaimer;
-  /** The pins' first offset at the last round of duties. */
+  /** The lowest log offset that a pinned read needed, as of the leader's last periodic check. */
   #pinnedFrom = Infinity;
 
   constructor(host: TableHost) {
@@ -111,14 +118,14 @@ export class TableMachine extends TableState {
     this.#watches = new WatchGroups(this, host);
   }
 
-  /** Must be called in the turn in which the machine is started. */
+  /** Connects this machine to its runner. It must be called in the same turn of the event loop that starts the machine. */
   attach(running: RunningMachine<TableState>): void {
     this.#running = running;
     this.#values = new ValueReader(running.committed, this.#host.environment);
     this.#reclaimer = new ValueReclaimer(running, this.#values, this.#host);
   }
 
-  /** Why this leader cannot give disk space back. */
+  /** The error that keeps this leader from freeing the space of overwritten and deleted values, if any. */
   get reclaimingFailure(): VarveError | undefined {
     return this.#running.isLeading ? this.#reclaimer.failure : undefined;
   }
@@ -266,7 +273,8 @@ export class TableMachine extends TableState {
     const isOverdue = (): boolean => (this.index.nextExpiry?.at ?? Infinity) <= this.#host.environment.now();
     const outcomes = await running.query(() => (isOverdue() ? undefined : this.run(request)));
     if (outcomes !== undefined) return outcomes;
-    // The timer has not fired yet, as after a restart. A full disk delays the expiry, but not the read.
+    // A key has expired but the timer that deletes it has not fired, as after a restart, so a tick deletes it now. If the tick fails, as
+    // on a full disk, the read goes ahead anyway.
     await running.submit(['tick']).catch(() => {});
     return running.query(() => this.run(request));
   }
@@ -290,14 +298,17 @@ export class TableMachine extends TableState {
     this.#submitted.add(id);
     try {
       const answers = await this.#running.request(this.#builder.finishInPlace(), [id, nonce, sequence, sequence]);
-      // A handle sends one request at a time, so only a stale duplicate meets a gap.
+      // A handle sends one request at a time, so only a late duplicate can be out of sequence. It is answered as if the session had ended.
       return Buffer.isBuffer(answers) ? (unpackCopy(answers, 0) as [Outcome[]])[0] : 'ended';
     } finally {
       this.#submitted.delete(id);
     }
   }
 
-  /** Raises the version when a call first needs it. Until all nodes know it, `clear` works in pages. */
+  /**
+   * Raises the machine version to `BULK_VERSION` when a call first needs it. Until all nodes support that, `clear` deletes a page at a
+   * time.
+   */
   async #upgradeFor(calls: readonly Call[]): Promise<void> {
     const running = this.#running;
     if (!calls.some((call) => call[0] === 'clear' || isStaging(call))) return;
@@ -307,7 +318,10 @@ export class TableMachine extends TableState {
       throw needsLevel9(this.#host.name);
   }
 
-  /** Refuses with the code of a leader that does not know the calls, so that handles have one case to explain. */
+  /**
+   * Raises the machine version to `STREAMS_VERSION`. If not all nodes support it, this throws the same code as a leader of an earlier
+   * release does for a stream call, so that handles need to recognize only one.
+   */
   async #upgradeForStreams(): Promise<void> {
     const running = this.#running;
     if (this.#host.mayUpgrade('table-streams')) return running.upgrade(STREAMS_VERSION);
@@ -358,7 +372,10 @@ export class TableMachine extends TableState {
     return { code: 'UNSUPPORTED_VERSION', message };
   }
 
-  /** Replaces places by values. A corrupted value fails only the results that have it. */
+  /**
+   * Reads the results' values from the log, and puts them in place of their locations. A corrupted value fails only the results that have
+   * it.
+   */
   async #withValues(
     results: readonly (Result<Location> | Refusal)[],
     asText = false,
@@ -423,7 +440,10 @@ export class TableMachine extends TableState {
     this.#pinnedFrom = firstOffset;
   }
 
-  /** Every replica keeps headroom, since deleting keys and copying values write to the log before it shrinks. */
+  /**
+   * Updates the disk's level, and keeps some disk space in reserve. Every replica needs that, since deleting keys and copying values write
+   * to the log before it can shrink.
+   */
   #checkDisk(): void {
     const now = this.#host.environment.monotonic();
     if (now - this.#diskCheckedAt < DISK_CHECK_MS) return;
@@ -447,7 +467,7 @@ export class TableMachine extends TableState {
   /** @returns undefined if the history has nothing to give. Never rejects */
   #shortenHistory(): Promise<void> | undefined {
     if (this.historyExceeds(this.#statedSegmentBytes)) {
-      // If this fails, the next round of duties repeats it.
+      // A failure is ignored, since the leader's next periodic check tries again.
       this.#shortening ??= this.#stateLimits()
         .then(() => this.#whenDiskIsAmple())
         .catch(() => {})
@@ -456,7 +476,10 @@ export class TableMachine extends TableState {
     return this.#shortening;
   }
 
-  /** Only a request carries the leader's limits to the replicas, and handles may have none that is accepted. So this one is empty. */
+  /**
+   * Submits an empty request, to tell the replicas the leader's present limits. Only requests carry them, and on a low disk all requests
+   * of the handles may be refused.
+   */
   async #stateLimits(): Promise<void> {
     const key = [await this.#running.openSession([LEADER_NONCE, 0, '']), LEADER_NONCE] as const;
     const tag = [...key, 0] as const;
@@ -481,7 +504,7 @@ export class TableMachine extends TableState {
   async #awaitSpace([id, , sequence]: SessionTag, calls: readonly Call[]): Promise<void> {
     await this.#shortenHistory();
     if (this.#hasSpaceFor(calls)) return;
-    // A request that was applied already must get its answer.
+    // A retry of a request that was already applied is let through, since DISK_FULL would wrongly say that nothing was written.
     if (this.#running.sessions.rows.some((row) => row.id === id && row.next > sequence)) return;
     const advice = 'Nothing was written; delete keys, or free some space';
     throw new VarveError('DISK_FULL', `table "${this.#host.name}": the disk is nearly full. ${advice}`);

@@ -17,19 +17,28 @@ import type { ValueReader } from './value-reader.js';
 
 /** The `segmentBytes` of a table that was given none. Its segments reach that size only as its data grows. */
 export const DEFAULT_SEGMENT_BYTES = 32 * 1024 * 1024;
-/** The topic property of a table that was given `DEFAULT_SEGMENT_BYTES`, which its settings cannot tell from having been given none. */
+/**
+ * A topic property that marks a table whose creator has explicitly asked for `DEFAULT_SEGMENT_BYTES`, so that its segments have a fixed
+ * size. The topic's settings alone would look like the default.
+ */
 export const FIXED_SEGMENTS = 'varve.fixed-segments';
 const GROWING_SEGMENT = { minBytes: 4 * 1024 * 1024, shareOfLive: 1 / 16 };
-/** The dead bytes per live byte at which copying begins, and at which writers wait for it. */
+/** The ratios of dead to live bytes at which copying begins, at which it begins on a low disk, and at which writers wait for it. */
 const DEAD = { copy: 0.8, copyIfLow: 0.2, wait: 1.1 };
-/** One pass over the index picks the values in this share of the live bytes, up to this many. */
+/**
+ * One pass copies the oldest values: this `share` of the live bytes, but at most so many `values`. On a low disk it takes `partIfLow` of
+ * those bytes.
+ */
 const PASS = { share: 1 / 16, values: 65_536, partIfLow: 1 / 4 };
 const KEYS_PER_TURN = 32_768;
 /** The bytes of one copy command, and the commands in flight. */
 const COPY = { bytes: 128 * 1024, commands: 16 };
-/** Snapshots are this share of the live bytes apart, which a restart replays, or the state's memory if that is more. */
+/**
+ * A snapshot is due once this share of the live bytes has been written since the last, or the size of the state in memory if that is more.
+ * This bounds what a restart replays.
+ */
 const SNAPSHOT_SHARE = 1 / 4;
-/** Closing takes a snapshot unless the bytes to replay are below this share of the state's memory, and so quicker to apply than it. */
+/** Closing takes no snapshot if the bytes to replay are below this share of the state's memory, since replaying them is then quicker. */
 const CLOSING_SHARE = 1 / 64;
 /** A table whose writes have paused for this many rounds of `tidy` takes a snapshot, if a restart would replay this share of its memory. */
 const PAUSED = { rounds: 5, share: 1 / 4 };
@@ -37,11 +46,14 @@ const PAUSED = { rounds: 5, share: 1 / 4 };
 const ENCODED_SHARE = 1 / 2;
 const RETRY_MS = 1000;
 /**
- * Writers may be this many segments ahead of a snapshot and its trimming, which take many turns of the event loop that the writers keep
- * busy. Beyond that, each request waits for them, but only this long: a trimming that fails must not stop the table.
+ * Writers may write this many segments while a snapshot is taken and the log is trimmed, which takes many turns of a busy event loop.
+ * Beyond that, each request waits for the trimming, but for `maxMs` at most, so that a trimming that fails does not stop the table.
  */
 const AHEAD = { segments: 1, pollMs: 5, maxMs: 250 };
-/** An election, a shutdown or a value that was overwritten and trimmed meanwhile interrupts the work, and is no failure. */
+/**
+ * Error codes that only interrupt reclaiming, and are not reported: an election, a shutdown, or a value that was overwritten and trimmed
+ * meanwhile.
+ */
 const INTERRUPTIONS: ReadonlySet<string> = new Set(['NOT_LEADER', 'OUTCOME_UNKNOWN', 'CLOSED', 'OFFSET_OUT_OF_RANGE']);
 
 export interface ReclaimerHost {
@@ -85,13 +97,16 @@ export class ValueReclaimer {
   #copiedTo = 0;
   #isSnapshotting = false;
   #isClosing = false;
-  /** `ValueSpace.written` when that was last found. */
+  /** `ValueSpace.written` when `tidy` last set `#isLogStale`. */
   #tidiedAt = 0;
-  /** `ValueSpace.written` at the last round of `tidy`, and the rounds for which it has been that. */
+  /** `ValueSpace.written` at the last call of `tidy`, and for how many calls it has not changed. */
   #pause = { written: 0, rounds: 0 };
   #retryAt = 0;
   #step: Promise<unknown> | undefined;
-  /** The oldest snapshot whose trimming has not been done: the log start that it allows, and `ValueSpace.written` when it began. */
+  /**
+   * The oldest snapshot after which the log has not been trimmed yet: the log start that it allows, and `ValueSpace.written` when it
+   * began.
+   */
   #trimming: { readonly logStart: number; readonly written: number } | undefined;
 
   constructor(running: RunningMachine<TableState>, values: ValueReader, host: ReclaimerHost) {
@@ -114,14 +129,14 @@ export class ValueReclaimer {
       : segmentBytes;
   }
 
-  /** Like `start`, and also gives back the log of a table that has shrunk without writing much. Too costly for every command. */
+  /** Like `start`, but also frees the log of a table that has shrunk without writing much. It is too costly to call for every command. */
   tidy(): void {
     const { space, stateBytes } = this.#state;
     const { written } = space;
     this.#pause = { written, rounds: written === this.#pause.written ? this.#pause.rounds + 1 : 0 };
     const neededBytes = space.liveBytes + space.deadBytes + stateBytes + this.#segmentBytes;
     const isLarge = this.#host.log.sizeBytes > 2 * neededBytes && space.written > this.#tidiedAt;
-    // A snapshot frees nothing while something older than the last one is needed.
+    // A new snapshot is asked for only if it can free something, which it cannot while the state needs records from before the last one.
     if (isLarge && this.#run === undefined && (this.#state.releaseTo() ?? Infinity) >= this.#snapshotOffset) {
       this.#tidiedAt = space.written;
       this.#isLogStale = true;
@@ -137,7 +152,8 @@ export class ValueReclaimer {
   }
 
   get #isOutrun(): boolean {
-    // Otherwise the next snapshot would be due when this one ends, and the copying would never get its turn.
+    // Writers also wait for a snapshot while copying is overdue. Otherwise the next snapshot would be due when this one ends, and the
+    // copying would never get its turn.
     if (this.#isSnapshotting && this.#exceeds(DEAD.wait, 2) && this.#needsCopy) return true;
     const trimming = this.#trimming;
     if (trimming === undefined || trimming.logStart <= this.#host.log.start) return false;
@@ -162,8 +178,9 @@ export class ValueReclaimer {
   }
 
   /**
-   * Leaves a local table with nothing to replay. A program may open and close its table many times and write little, so this snapshot
-   * counts as dead bytes, and closing waits for the copying as a writer would.
+   * Takes a last snapshot, so that a local table reopens with nothing to replay. A program may open and close its table many times and
+   * write little, and these snapshots must not fill the log. So each counts as dead bytes, and closing waits for the copying as a writer
+   * would.
    */
   async close(): Promise<void> {
     this.#isClosing = true;
@@ -209,7 +226,7 @@ export class ValueReclaimer {
 
   get #needsCopy(): boolean {
     const { space, history } = this.#state;
-    // The history keeps the oldest values in the log, whether they are copied or not.
+    // Copying frees nothing while the history of changes keeps the oldest values in the log anyway.
     if (history.oldestOffset <= space.firstOffset) return buggify('table-copy');
     if (this.#isClosing) return this.#exceeds(DEAD.wait, 2);
     // On a low disk, each pass must have given its space back before the next takes more.
@@ -228,7 +245,8 @@ export class ValueReclaimer {
   get #wantsEarlySnapshot(): boolean {
     const { space, stateBytes } = this.#state;
     const isPaused = this.#pause.rounds >= PAUSED.rounds && this.#pause.written === space.written;
-    // Replicas of earlier releases may not count the dead bytes of a tick.
+    // An early snapshot counts dead bytes through a `tick` command, which replicas of earlier releases may ignore. So all must be
+    // upgraded.
     if (!isPaused || this.#isDiskLow || !this.#host.mayUpgrade('packed-tables')) return false;
     return space.written - this.snapshotAt > Math.max(PAUSED.share * stateBytes, this.#segmentBytes);
   }
@@ -266,7 +284,7 @@ export class ValueReclaimer {
     const { space, staged } = this.#state;
     const passBytes = Math.max(PASS.share * space.liveBytes, this.#segmentBytes / 2);
     const end = space.endOfOldest(this.#isDiskLow ? PASS.partIfLow * passBytes : passBytes, PASS.values);
-    // Staged values cannot be moved, so copying their neighbours would free nothing yet.
+    // The values of a batch that is staged but not committed cannot be moved, so copying the values around them would free nothing yet.
     if (staged.firstOffset < end) return false;
     const finding = this.#valuesBefore(end);
     this.#step = finding;

@@ -7,9 +7,12 @@ import { TOUCH_WORK, WORK, workOf } from './table-reads.js';
 import { countWhile } from './value-space.js';
 
 const KEEP_MS = 5 * 60_000;
-/** Old changes are dropped at multiples of this, so that a quiet table seldom writes for it. */
+/** Old changes are dropped only at times that are multiples of this, since each drop costs a quiet table a write to its log. */
 const SWEEP_MS = 60_000;
-/** What a change counts besides its key's bytes, and a step besides its changes. Replicas drop steps by this estimate, so it is fixed. */
+/**
+ * The memory that is counted for a change besides its key's bytes, and for a step besides its changes. All replicas must drop the same
+ * steps by this estimate, so it must not be changed.
+ */
 const CHANGE_BYTES = 128;
 const STEP_BYTES = 256;
 
@@ -17,22 +20,25 @@ export type { Change };
 
 /** The changes of one log entry, or of one slice of a bulk revision; at least one. */
 export interface Step {
-  /** No change has a value before this. */
+  /** None of the step's changes has its value at a lower log offset than this. */
   readonly offset: number;
   readonly time: number;
-  /** The bytes that clients had written by then. */
+  /** The total bytes of commands that clients had written by this step. */
   readonly input: number;
   readonly changes: readonly Change[];
 }
 
-/** A step as it is kept. */
+/** A step as the history keeps it in memory, with its changes encoded into one buffer. */
 interface PackedStep extends Omit<Step, 'changes'> {
   readonly lastRevision: number;
   readonly memoryBytes: number;
   readonly changes: Buffer;
 }
 
-/** The value is in the command at the step's offset, unless it is `elsewhere`. A deletion has the length −1. */
+/**
+ * A change in an unpacked snapshot. Its value is in the command at the step's offset, unless `elsewhere` is given. A deletion has the
+ * length −1.
+ */
 type FlatChange = readonly [key: Buffer, revision: number, position: number, length: number, elsewhere?: Location];
 type StepHead = readonly [offset: number, time: number, input: number];
 export type HistoryPart =

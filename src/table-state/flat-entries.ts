@@ -12,7 +12,10 @@ const LENGTH_BYTES = 3;
 const ROW = { offset: 0, position: 6, length: 9, revision: 12, expiresAt: 18, bytes: 24 };
 const RUN_BYTES = 64 * 1024;
 
-/** Yields at least one run of entries. The runs depend on the content alone, not on how it is paged. Each overwrites the one before. */
+/**
+ * Encodes the pages' entries into runs, at least one. The runs depend only on the entries, not on where pages end. All share one buffer,
+ * so each overwrites the one before.
+ */
 export function* flatRunsOf(pages: Iterable<KeyPage>): Generator<Buffer> {
   const run = Buffer.allocUnsafe(RUN_BYTES + 2 * MAX_KEY_BYTES);
   let at = 0;

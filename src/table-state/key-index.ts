@@ -11,8 +11,8 @@ import type { EntryCursor, Row as PageRow } from './page-entries.js';
 import { isLarge, type LargeValue, type Location, lengthOf, type Place, type Range } from './table-calls.js';
 
 /**
- * What a key counts towards the memory limit besides its bytes, which is more than it takes. Commands are refused by this estimate, so
- * only a new machine version may change it.
+ * The bytes that each key counts towards the memory limit besides its length; it really takes fewer. All replicas must refuse the same
+ * commands by this estimate, so only a new machine version may change it.
  */
 const KEY_BYTES = 68;
 /** The memory of a key's place in the order of expiry, besides a second copy of its bytes. */
@@ -21,9 +21,12 @@ const EXPIRY_BYTES = 128;
 export const PIECE_BYTES = 128;
 /** The memory of a page's copy besides its buffer: its objects, and the nodes above it. */
 const COPY_BYTES = 2048;
-/** A restore copies the parts that span two records of the log, so they are small compared with those. */
+/**
+ * The size of the index's parts in a snapshot. It is small compared with a log record, since a restore must copy each part that spans two
+ * records.
+ */
 const PART_BYTES = 32 * 1024;
-/** Stands in a page for a large value. No command is this long. */
+/** The placeholder that a page holds for a large value, whose pieces are in `largeValues`. No real value has this length. */
 const LARGE: Place = [0, 0, 0xff_ffff];
 
 export type Row = PageRow<Location>;
@@ -36,7 +39,7 @@ export type IndexPart =
 interface Span {
   readonly lowest: string;
   readonly page: KeyPage;
-  /** The index of the lowest of them. */
+  /** The index in the page of the lowest of these entries. */
   readonly first: number;
   readonly count: number;
 }
@@ -56,7 +59,7 @@ function standsForLarge({ value }: PageRow<Place>): boolean {
 }
 
 export class KeyView {
-  /** Each page under the lowest key that it may hold. Invariant: there is one under the empty key. */
+  /** The pages, each filed under the lowest key that it may hold. Invariant: there is one under the empty key. */
   protected readonly pages: KeyMap<KeyPage>;
   protected readonly largeValues: KeyMap<LargeValue>;
 
@@ -161,9 +164,9 @@ export class KeyView {
 }
 
 export class KeyIndex extends KeyView {
-  /** A function of the content alone, so commands may depend on it. */
+  /** The index's estimated memory. It depends only on the content, so it is equal on all replicas and may decide a command's outcome. */
   memoryBytes = 0;
-  /** The memory of all pages that were left to views so far. It differs between replicas. */
+  /** The total memory of the pages that were copied because a frozen view shared them. It differs between replicas. */
   copiedBytes = 0;
   readonly #expiries = new BTree<Expiry, undefined>(undefined, (a, b) => a.at - b.at || compareKeys(a.key, b.key));
   #generation = 0;
@@ -209,8 +212,8 @@ export class KeyIndex extends KeyView {
   }
 
   /**
-   * Deletes the keys of a range in its order, a page at a time, until `take` refuses one. It must not use the index.
-   * @returns false if a key was refused
+   * Deletes the keys of a range in the range's order, a page at a time, until `take` returns false. `take` must not use the index.
+   * @returns false if `take` has refused a key
    */
   deleteWhile(range: Range, take: (key: string, row: Row) => boolean): boolean {
     const [, , isReverse] = range;
@@ -228,7 +231,7 @@ export class KeyIndex extends KeyView {
       if (!isComplete) break;
     }
     for (const { lowest, page, first, count } of cuts) this.#writable(lowest, page).remove(first, count);
-    // Merge only now, since it moves keys between the pages.
+    // Small pages are merged only after all removals, since a merge moves keys and would invalidate the positions in `cuts`.
     for (const { lowest } of cuts) {
       const page = this.pages.get(lowest)!;
       if (page.size < PAGE_BYTES / 4) this.#mergeDown(lowest, page);
@@ -241,7 +244,7 @@ export class KeyIndex extends KeyView {
     let cursor: EntryCursor | undefined;
     for (const { page, first, count } of this.spans(range)) {
       cursor = page.cursor(first);
-      // A large value has the offset 0 in its page.
+      // A large value's placeholder has the offset 0, so its key is always visited.
       for (let i = 0; i < count; i++) if (cursor.advance().offset() < offset) visit(cursor.text(), this.rowOf(cursor));
     }
     return cursor?.text();

@@ -24,18 +24,22 @@ import {
 } from './page-entries.js';
 import type { Place } from './table-calls.js';
 
-/** A page is split beyond this size. A search reads half of it, and a write copies it while a pin shares it. */
+/**
+ * A page is split beyond this size. Pages are small because a search scans half of one, and a write copies one that a pinned read shares.
+ */
 export const PAGE_BYTES = 2048;
-/** A page of long keys may be larger, since each page costs a second copy of its first key. */
+/** A page with fewer keys is not split, however long they are, since each page costs a second copy of its first key. */
 const MIN_KEYS_TO_SPLIT = 8;
 /** The room for further entries in a new buffer. */
 const SPARE_BYTES = PAGE_BYTES / 6;
-/** No index has this generation, so it copies a restored page before it changes it. */
+/** The generation of a page that is a view of a snapshot's bytes. No index has it, so such a page is copied before it is changed. */
 const SNAPSHOT_GENERATION = -1;
 const NO_BYTES = Buffer.alloc(0);
 
 export class KeyPage {
-  /** The index changes a page in place only while this is its own generation. */
+  /**
+   * The index changes a page in place only if both have the same generation. Otherwise a frozen view may share the page, so it is copied.
+   */
   readonly generation: number;
   count = 0;
   /** The bytes of the entries. */
@@ -72,7 +76,7 @@ export class KeyPage {
     return this.#bytes.subarray(0, this.size);
   }
 
-  /** The page must not be empty. Its first entry shares no bytes. */
+  /** The lowest key, which is stored whole since it has no predecessor to share a prefix with. The page must not be empty. */
   get firstKey(): string {
     const start = suffixAt(this.#bytes, 0);
     return this.#bytes.toString('latin1', start, start + suffixBytesAt(this.#bytes, 0));
@@ -113,7 +117,8 @@ export class KeyPage {
     if (index + count === this.count) {
       this.size = at;
     } else {
-      // The entry after the gap can share only what all the removed ones did.
+      // The entry after the removed ones is encoded anew. The prefix that it shares with its new predecessor is the shortest that it or
+      // any of them shared.
       let shared = sharedAt(bytes, at);
       for (let i = 0; i < count; i++) shared = Math.min(shared, sharedAt(bytes, cursor.advance().at));
       const rowTag = rowTagAt(bytes, cursor.at);
@@ -159,7 +164,10 @@ export class KeyPage {
     return copy;
   }
 
-  /** Makes room before an entry, which then shares this many bytes with the new one. */
+  /**
+   * Makes room for a new entry of `size` bytes before the entry at `at`, whose key then shares a prefix of `shared` bytes with the new
+   * one.
+   */
   #openBefore(at: number, size: number, shared: number): void {
     const bytes = this.#bytes;
     const rowTag = rowTagAt(bytes, at);
@@ -169,7 +177,7 @@ export class KeyPage {
     writeHeader(this.#bytes, at + size, rowTag, shared, suffixBytes);
   }
 
-  /** Replaces the bytes [from, to) by this many, which the caller must write. */
+  /** Replaces the bytes [from, to) by `length` bytes, which the caller must write. */
   #resize(from: number, to: number, length: number): void {
     const size = this.size + length - (to - from);
     if (size > this.capacity) this.#reallocate(size);

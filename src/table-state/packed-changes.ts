@@ -12,7 +12,7 @@ import { writeText } from './page-entries.js';
 import { isLarge, type Location, type Piece } from './table-calls.js';
 
 const FORM = { deletion: 0, place: 1, large: 2 };
-/** The most varints of a change besides its pieces, and those of a piece. */
+/** The most varints that encode a change without its pieces, and that encode one piece of a large value. */
 const FIELDS = { change: 6, piece: 4 };
 const SCRATCH = Buffer.allocUnsafeSlow(64 * 1024);
 
@@ -35,7 +35,7 @@ export function packChanges(changes: readonly Change[]): Buffer {
     at = writeText(bytes, writeVarint(bytes, at, key.length), key);
     at = writeLocation(bytes, writeVarint(bytes, at, revision), value);
   }
-  // A slice of the shared pool would keep its short-lived neighbours alive.
+  // The buffer is not taken from Node's shared pool, since a long-lived slice would keep the pool's whole block alive.
   const packed = Buffer.allocUnsafeSlow(at);
   bytes.copy(packed, 0, 0, at);
   return packed;

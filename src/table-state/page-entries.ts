@@ -27,18 +27,18 @@ export interface Row<Value> {
   readonly expiresAt: number;
 }
 
-/** Where a key is in a page, or would be. It holds until the page changes. */
+/** Where a key is in a page, or would be inserted. It is valid until the page changes. */
 export interface Spot {
   readonly isFound: boolean;
   /** The index and the start of the first entry that is not below the key. */
   readonly index: number;
   readonly at: number;
-  /** The bytes that the key has in common with the entry before that one, and with that one. */
+  /** The lengths of the prefixes that the key shares with the entry before `index`, and with the entry at `index`. */
   readonly sharedBefore: number;
   readonly sharedAfter: number;
 }
 
-/** Reads entries in order, and puts their keys together. */
+/** Reads a page's entries in order, and rebuilds each key from the prefix that it shares with the previous one and its own suffix. */
 export class EntryCursor {
   /** The start of the current entry. */
   at = -1;
@@ -97,7 +97,10 @@ export class EntryCursor {
   }
 }
 
-/** Compares few bytes: an entry that shares more with its predecessor than the key does is below the key too. */
+/**
+ * Finds a key's spot in a page. Most entries need no comparison: one that shares a longer prefix with its predecessor than the key does
+ * sorts below the key, as the predecessor did.
+ */
 export function findSpot(bytes: Buffer, count: number, key: string): Spot {
   let sharedBefore = 0;
   let sharedAfter = 0;
@@ -105,7 +108,7 @@ export function findSpot(bytes: Buffer, count: number, key: string): Spot {
   let index = 0;
   let at = 0;
   for (; index < count; index++) {
-    // Every read and write of a key passes some fifty entries here, so the usual case calls nothing.
+    // Every read and write of a key skips some fifty entries here, so the usual case is inlined.
     const tag = bytes[at]!;
     if (tag < WIDE && bytes[at + 1]! > sharedBefore) {
       at += HEADER_BYTES + bytes[at + 2]! + (tag & ROW_BYTES_MASK);

@@ -24,10 +24,10 @@ const BASE = new RegExp(`^${ROOT}[^\0]+\0[^\0]+\0`);
 /** The most bytes of a record's key after the stream's name. */
 export const MAX_NUMBER_BYTES = 2 + MAX_DIGITS + ID_DIGITS;
 export const MAX_STREAM_ID = RADIX ** ID_DIGITS - 1;
-/** The value of a mark, which all of level's encodings can decode. */
+/** The value of a mark, the key that keeps a stream's last number once that record is deleted. All of level's encodings can decode it. */
 export const MARK_VALUE = Buffer.from('0');
 
-/** What a key says after its base. */
+/** The fields that a stream's key holds after its base, the prefix that names the set and the stream. */
 export interface StreamKey {
   readonly number: number;
   readonly streamId: number;
@@ -48,7 +48,7 @@ export const baseOf = (prefix: string, stream: Buffer): string => `${prefix}${ke
 /** The first key after all keys of a stream. */
 export const endOf = (base: string): string => `${base.slice(0, -1)}\x01`;
 
-/** Sorts after the keys of lower numbers, and before those of this one. */
+/** A bound for ranges: it sorts after the stream's keys with lower numbers, and before those with this number. */
 export function boundOf(base: string, number: number): string {
   let count = 1;
   for (let limit = RADIX; number >= limit; limit *= RADIX) count++;
@@ -69,7 +69,7 @@ export function parseStreamKey(key: Buffer, baseLength: number): StreamKey | und
   if (count < 1 || count > MAX_DIGITS || key[baseLength + 1] === 0 || (key.length !== end && !isMark)) return undefined;
   const number = numberAt(key, baseLength + 1, idAt);
   const streamId = numberAt(key, idAt, end);
-  // The margin leaves room for all appends that could ever follow.
+  // A number above half of the safe integers counts as malformed, so that later appends can never overflow.
   return number <= Number.MAX_SAFE_INTEGER / 2 && streamId > 0 ? { number, streamId, isMark } : undefined;
 }
 

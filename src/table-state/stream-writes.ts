@@ -16,7 +16,7 @@ export interface AppendPlan {
   readonly keyBytes: number;
 }
 
-/** Numbers the records. @returns 'conflict' if a stream is not as expected */
+/** Plans the writes of an append, giving each record its stream's next number. @returns 'conflict' if a stream is not as expected */
 export function planAppend(
   view: KeyView,
   [, , , set, newId, appends]: AppendCall,
@@ -40,7 +40,8 @@ export function planAppend(
       keyBytes += next.key.length;
       tail = next;
     }
-    // The mark goes after the records have come, since followers take the deletion of the last key for that of the stream.
+    // The old mark is deleted only after the new records are written, since `follow` takes the deletion of a stream's last key for the
+    // deletion of the stream.
     if (old.isMark && tail !== old) writes.push({ key: old.key, value: null, ttlMs: 0 });
     tails.set(base, tail);
     ends.push([null, null, tail.number, tail.streamId]);

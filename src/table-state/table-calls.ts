@@ -32,7 +32,9 @@ export const MAX_OPERATIONS = 65_536;
 export const MAX_CALLS = 2048;
 /** A hundred years, so that an expiry time fits into six bytes. */
 export const MAX_TTL_MS = 100 * 365 * 86_400_000;
-/** Values up to this size are still written while the disk is low, since working a backlog off takes such writes. */
+/**
+ * Values up to this size are still written while the disk is low, since a program that deletes a backlog may need small writes to do so.
+ */
 export const SMALL_VALUE_BYTES = 256;
 /** The leader ends a session that has sent nothing for this long. */
 export const SESSION_IDLE_MS = 60_000;
@@ -83,12 +85,13 @@ export type Call =
 export type SessionTag = readonly [...SessionKey, sequence: number];
 
 /**
- * `pins` has an id for each call, or 0. The leader pins what a `scan` or a partial `get` has read under that id. Replicas of 0.4.0 ignore
- * the field, and its leaders refuse it. Its handles never send it, and cannot read large values.
+ * A request with calls. `pins` has a pin id for each call, or 0. Under that id, the leader keeps the revision that a `scan` or a partial
+ * `get` has read, for further pages. Replicas of 0.4.0 ignore `pins`, and leaders of 0.4.0 refuse it. Handles of 0.4.0 never send it, and
+ * cannot read large values.
  */
 export type CallsRequest = readonly ['calls', SessionTag | null, readonly Call[], pins?: readonly number[]];
 
-/** A watch has seen all revisions up to `after`, and this many steps of the next one, if that is a bulk revision. */
+/** A watch's position. It has seen all revisions up to `after`, and `steps` steps of the next one, if that is applied in several steps. */
 export type Cursor = readonly [after: number, steps: number];
 /** See watch-groups.ts. The first poll of a group has the token 0. */
 export type PollRequest = readonly [
@@ -99,7 +102,10 @@ export type PollRequest = readonly [
   cancelled: readonly number[],
   mayWait: boolean,
 ];
-/** The changes for some watches. The result's number and `steps` are their next cursor. Receivers name items by their index. */
+/**
+ * The changes for a group of watches. The result's `number` and `steps` form their next `Cursor`. Each item of `receivers` lists some
+ * watches, and the indexes of the result's items that they get.
+ */
 export type Delivery<Value = Sent> = readonly [
   result: Result<Value> | Refusal,
   steps: number,
@@ -135,7 +141,10 @@ export interface Replies {
 
 /** Where a value is: the offset of its command, and its bytes within that command's body. */
 export type Place = readonly [offset: number, position: number, length: number, crc?: number];
-/** A handle fetches a piece from whichever node leads. The CRC tells if the offset has other bytes by then, as after a restore. */
+/**
+ * One piece of a large value, which a handle fetches from whichever node leads. The CRC reveals if the offset holds other bytes by then,
+ * as after a restore.
+ */
 export type Piece = Required<Place>;
 export interface LargeValue {
   readonly pieces: readonly Piece[];
@@ -158,12 +167,12 @@ export function isLarge(value: Location | Sent): value is LargeValue {
   return (value as Partial<LargeValue>).pieces !== undefined;
 }
 
-// These cost less than destructuring, on the paths that every key takes.
+// These accessors are faster than destructuring, which matters because they run for every key.
 export const offsetOf = (place: Place): number => place[0];
 export const positionOf = (place: Place): number => place[1];
 export const lengthOf = (place: Place): number => place[2];
 
-/** The order of the log. */
+/** Orders places as they occur in the log. */
 export function comparePlaces(a: Place, b: Place): number {
   return offsetOf(a) - offsetOf(b) || positionOf(a) - positionOf(b);
 }

@@ -58,12 +58,15 @@ export type StoredLimits = readonly [memoryBytes: number, segmentBytes: number, 
  * the snapshot that follows it as dead bytes.
  */
 export type TableCommand = readonly ['calls', StoredLimits] | readonly ['copy'] | readonly ['tick', deadBytes?: number];
-/** A value, or one piece of a large value. */
+/** A value, or one piece of a large value, that is written again at the end of the log so that its old segment can be deleted. */
 export type Copy = readonly [key: Buffer, revision: number, value: Buffer, piece?: number];
-/** A string refuses a write: for want of memory, because its staged batch is gone, or because its stream is malformed. */
+/**
+ * The outcome of a call. A string means that a write was refused: for lack of memory, because its staged batch is gone, or because its
+ * stream is malformed.
+ */
 export type Outcome = Result<Location> | 'memory' | 'staging memory' | 'abandoned' | Malformed;
 
-/** What a session's last answer needs while it may be asked for again: the log from this offset, and its own memory. */
+/** What is kept for a session's last answer, since a retry may ask for it again: the log from `offset`, and `bytes` of memory. */
 interface AnswerHold {
   readonly offset: number;
   readonly bytes: number;
@@ -82,7 +85,10 @@ type Head = readonly [
 type Part = readonly ['head', Head] | IndexPart | HistoryPart | StagedPart;
 
 const HISTORY = { memoryShare: 1 / 16, memoryBytes: 16 * 1024 * 1024, segments: 2 };
-/** A bulk revision may exceed the history by itself. So the history is larger for a while, in which watches can read it. */
+/**
+ * One large batch or `clear` may exceed the history's memory limit by itself. So the limit is raised for `ms`, in which watches can read
+ * it.
+ */
 const BULK_HISTORY = { memoryShare: 1 / 4, ms: 30_000 };
 const STAGED_MEMORY_SHARE = 1 / 2;
 const EXTENTS_PER_SEGMENT = 32;
@@ -102,7 +108,7 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
   #limits: Limits = { memoryBytes: 0, segmentBytes: 0, mayAddKeys: false };
   /** The bytes of all `calls` commands so far. */
   #input = 0;
-  /** The next round of expiry is no earlier than this, so that many keys expire over many entries. */
+  /** The earliest time of the next round of expiry. It spreads the expiry of many keys over many log entries. */
   #expireFrom = 0;
   /** `BULK_HISTORY` applies until this time; 0 if it does not. */
   #bulkUntil = 0;
@@ -117,12 +123,14 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
     return this.index.memoryBytes + this.history.memoryBytes + this.staged.memoryBytes + this.#heldBytes;
   }
 
-  /** The bytes of commands after which a change leaves the history. */
+  /** A change leaves the history once this many bytes of commands have been written after it. */
   get historyBytes(): number {
     return HISTORY.segments * this.#limits.segmentBytes;
   }
 
-  /** Whether a command that states this segment size would shorten the history, which no command has done so far. */
+  /**
+   * Whether a command that carries this `segmentBytes` would drop changes from the history. It is false once such a command was applied.
+   */
   historyExceeds(segmentBytes: number): boolean {
     return (
       segmentBytes < this.#limits.segmentBytes &&
@@ -159,7 +167,7 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
     for (const call of calls) {
       const isRead = call[0] === 'get' || call[0] === 'scan';
       outcomes.push(isRead ? this.#read(call, pins?.[outcomes.length], entry) : this.#change(call, entry!));
-      // A partial result has used up all the work, so it is the last.
+      // A partial result has used up the request's `WORK`, so no call runs after it.
       if (this.#work >= WORK || this.isApplying) break;
     }
     return outcomes;
@@ -312,7 +320,8 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
     this.#work += plan.keyBytes;
     const writes = writesOf(operations, entry).concat(plan.writes);
     if (!this.#hasMemoryFor(writes)) return 'memory';
-    // Live bytes include the keys. Unless they count as written too, they would hide as many dead bytes.
+    // The records' keys count as live bytes, but are not in the command. So they are counted as written too, or the dead bytes would be
+    // underestimated by as much.
     this.space.written += plan.keyBytes;
     this.#addRevision(writes, entry);
     return [this.revision, false, plan.ends];
@@ -347,7 +356,7 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
     }
     if (kind === 'stage') {
       const writes = writesOf(content, entry);
-      // Deletions make no room here: another writer may have used it by the commit.
+      // Staged deletions are not credited as free memory, since another writer may have used that memory by the time of the commit.
       if (!this.#hasMemoryFor(writes.filter(({ value }) => value !== null))) return 'memory';
       staged.addWrites(batch, writes);
     } else if (!staged.addPiece(batch, pieceOf(content, entry))) {
@@ -380,7 +389,8 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
 
   *#clearAll([from, to, isReverse, limit]: Range, offset: number, time: number): Generator<void> {
     for (let left = limit; ; ) {
-      // A slice is what one read would return. Every release cuts there, and the history has a step for each.
+      // Each slice deletes as many keys as one read would return. All releases must cut at the same keys, since each slice is a step of
+      // the history.
       let work = 0;
       const isComplete = this.index.deleteWhile([from, to, isReverse, left], (key, row) => {
         if (work >= WORK) return false;
@@ -399,10 +409,10 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
     return conditions.every(([key, revision]) => (this.index.get(keyOf(key))?.revision ?? 0) === revision);
   }
 
-  /** A batch that does not enlarge the index always fits, so that a full table can be worked off. */
+  /** Whether the writes fit into the memory limit. Those that do not enlarge the index always do, so that a full table can be emptied. */
   #hasMemoryFor(writes: readonly Write[]): boolean {
     const { memoryBytes: limitBytes, mayAddKeys } = this.#limits;
-    // Otherwise a large `clear` would take more room for its history than it has made.
+    // The history's temporary excess (`BULK_HISTORY`) is not counted. Otherwise a large `clear` would use more memory than it frees.
     const passingBytes = this.#bulkUntil > 0 ? Math.max(0, this.history.memoryBytes - this.#usualHistoryBytes) : 0;
     const room = mayAddKeys ? Math.max(0, limitBytes + passingBytes - this.stateBytes) : 0;
     if (writes.reduce((most, { key }) => most + memoryOf(key.length, true), 0) <= room) return true;

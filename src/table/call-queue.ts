@@ -258,7 +258,7 @@ export class CallQueue {
       return Buffer.concat([...chunks, writer.take()]);
     };
     const onFailure = ({ code }: VarveError): void => {
-      // A local store says OUTCOME_UNKNOWN if it fails during a write.
+      // DISK_FAILED from a local store means that nothing was written, since it reports a failure during a write as OUTCOME_UNKNOWN.
       const isRefused = WITHOUT_EFFECT.has(code) || (code === 'DISK_FAILED' && this.link.isLocal);
       if (session !== undefined && !isRefused) session.isInDoubt = true;
     };

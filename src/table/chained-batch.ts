@@ -25,7 +25,7 @@ export class ChainedBatch extends AbstractChainedBatch<BatchTarget, Buffer, Buff
   #operations: EncodedOperation[] = [];
   /** Whether the table's own encodings turn strings into new buffers, with no hook in between. */
   readonly #copiesStrings: boolean;
-  /** Set during a put whose bytes nobody else has. */
+  /** Set during a put whose encoded bytes are fresh buffers, which need no copy since the caller cannot change them. */
   #ownsBytes = false;
 
   constructor(table: BatchTarget) {

@@ -69,7 +69,10 @@ export class PinnedReads {
     });
   }
 
-  /** Reads a range at one revision. A pin makes later writes copy pages, so it is taken only once the range has exceeded a page. */
+  /**
+   * Reads a range at one revision. The revision is pinned only if the range exceeds one reply, since a pin makes later writes copy index
+   * pages.
+   */
   async scan(range: Range): Promise<Found[]> {
     const read: Read = ['scan', range, true];
     let id = 0;
@@ -236,7 +239,7 @@ export class TableSnapshot extends AbstractSnapshot {
   }
 }
 
-/** Adds the keys that are not yet found. */
+/** Reads the keys that `found` does not cover yet, a page at a time, and adds the results to it. */
 async function getRest(
   keys: readonly Buffer[],
   withValues: boolean,

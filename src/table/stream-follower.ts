@@ -11,7 +11,7 @@ import type { WatchPolls } from './watch-polls.js';
 
 /** The records that a follower holds while it catches up. */
 const PAGE_RECORDS = 512;
-/** A read fails with these during an outage, and may be repeated. */
+/** The error codes with which a read fails during an outage. It is then repeated. */
 const PASSING: ReadonlySet<string> = new Set(['TIMEOUT', 'SESSION_EXPIRED']);
 
 export interface FollowerStart {
@@ -24,11 +24,11 @@ export class StreamFollower {
   readonly #reader: StreamReader;
   readonly #polls: WatchPolls;
   readonly #signal: AbortSignal | undefined;
-  /** The number that was reached; undefined while any may come first. */
+  /** The number of the last record that the caller has; undefined if it begins with whichever record is the oldest. */
   #after: number | undefined;
-  /** 0 while any may come. */
+  /** The id of the stream that is followed; 0 until it is known. */
   #streamId: number;
-  /** The newest key that was taken. */
+  /** The newest key that was read, with its revision, by which `#read` notices that the table has lost it. */
   #taken: { readonly key: string; readonly revision: number } | undefined;
 
   constructor(reader: StreamReader, polls: WatchPolls, { after, streamId, signal }: FollowerStart) {
@@ -51,7 +51,7 @@ export class StreamFollower {
     }
   }
 
-  /** Takes pages until one may be the last. */
+  /** Yields the stored records page by page, until a page is not full. */
   async *#scan(): AsyncGenerator<StoredRecord, void> {
     for (let hasMore = true; hasMore && !this.#polls.isClosed; ) {
       const page = await this.#read(() => this.#reader.page(this.#after ?? 0, PAGE_RECORDS));
@@ -61,7 +61,7 @@ export class StreamFollower {
     }
   }
 
-  /** Returns when the history lacks the next changes, or the table is closed. */
+  /** Yields new records as they are written. Returns when the table's history no longer has the next changes, or the table is closed. */
   async *#watch(tailKey: string, asOf: number): AsyncGenerator<StoredRecord, void> {
     const prefix = bytesOf(this.#reader.base);
     let lastKey = tailKey;
@@ -73,7 +73,7 @@ export class StreamFollower {
       if (changes === undefined) return;
       for (const found of changes.found) {
         const key = keyOf(found.key!);
-        // A trim writes a mark before it deletes the last record, so only the stream's end deletes its last key.
+        // Trimming writes a newer key (a mark) before it deletes the last record. So the last key is deleted only if the whole stream is.
         if (found.value === null && key === lastKey) throw this.#deleted();
         if (found.value === null || key <= lastKey) continue;
         lastKey = key;
@@ -97,8 +97,8 @@ export class StreamFollower {
   }
 
   /**
-   * A table that was restored, or has accepted a loss, gives the numbers of lost records again. The key that was taken last then has
-   * another revision.
+   * Runs a read, and checks that the key that was read last still has its revision. A table that was restored, or has accepted a loss,
+   * gives the numbers of lost records to new ones, which that check reveals.
    * @returns undefined if the read must be repeated
    */
   async #read<T>(read: () => Promise<T>): Promise<T | undefined> {

@@ -31,7 +31,7 @@ export class StreamReader {
 
   async read(after: number, before: number, limit: number, isReverse: boolean): Promise<StoredRecord[]> {
     const { base } = this;
-    // One of the keys may be a mark.
+    // One key more is read, since one may be a mark, which only keeps the stream's last number and is no record.
     const keys = Math.min(limit + 1, Number.MAX_SAFE_INTEGER);
     const range: Range = [bytesOf(boundOf(base, after + 1)), bytesOf(boundOf(base, before)), isReverse, keys];
     const records: StoredRecord[] = [];

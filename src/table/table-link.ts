@@ -132,7 +132,7 @@ async function openLocal(name: string, options: LinkOptions, warn: (error: Varve
       throw new VarveError('DIRECTORY_MISMATCH', `${name} holds logs that are not a table's: choose another folder`);
     checkPresence(name, logs.length > 0, options);
     const log = await store.openOwnLog(LOCAL_TOPIC, 0, logSettingsOf(options));
-    // On a full disk, even the first deletion needs the headroom.
+    // Reserve disk space now, since on a full disk even the first deletion needs it.
     await store.keepHeadroom([LOCAL_TOPIC]);
     const environment = systemEnvironment;
     const machine = new TableMachine({
@@ -154,7 +154,7 @@ async function openLocal(name: string, options: LinkOptions, warn: (error: Varve
     void running.stopped.then((reason) => reason.code !== 'CLOSED' && warn(reason));
     // These are the sessions of a process that crashed, perhaps within a large batch. If the disk is full, they expire later.
     for (const { id, nonce } of running.sessions.rows) running.endSession([id, nonce]).catch(() => {});
-    // No other replica can take over from a failed store.
+    // Retries end once the store has failed, since a local table has no other replica that could take over.
     const mayRecover = (): boolean => running.ended === undefined && store.failed === undefined;
     const send = sender(name, environment, options, (request, encode) => machine.respond(request, encode), mayRecover);
     const close = async (): Promise<void> => {

@@ -110,7 +110,7 @@ const NOT_IN_NAMES = /[\0\p{Surrogate}]/u;
 export class TableStreams<Value = string, TableKey = string, TableValue = Value> {
   readonly #host: StreamHost<Value, TableKey, TableValue>;
   readonly #prefix: Buffer;
-  /** Ids count up from a random one, so those of one object do not repeat. */
+  /** The last id that was drawn for a new stream. Ids count up from a random one, so that this object never repeats one. */
   #lastId: number | undefined;
 
   /** @internal */

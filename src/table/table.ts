@@ -334,7 +334,7 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
       const { revision, found } = await polls.changes(prefix, after, signal);
       let changes: TableUpdate<Key, Value>['changes'] = [];
       for (const [i, { key: bytes, value, revision: at }] of found.entries()) {
-        // Watches share their bytes.
+        // The key's bytes are copied, since all watches that get this change share them.
         const key = this.keyEncoding().decode(Buffer.from(bytes!));
         changes.push(value === null ? { type: 'del', key } : { type: 'put', key, value: this.#decodeValue(value) });
         if (found[i + 1]?.revision === at) continue;

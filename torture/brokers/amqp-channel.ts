@@ -28,7 +28,7 @@ export class Aborted extends Outage {}
 export class Refused extends Error {}
 
 export class AmqpChannel {
-  /** How long the broker may be silent, or take to answer. Without it, the channel uses heartbeats. */
+  /** How long the client waits for the broker before it gives up. If undefined, the connection uses heartbeats. */
   readonly #patienceMs: number | undefined;
   readonly #client: ModelClient;
   readonly #connection: ModelConnection;
@@ -74,7 +74,7 @@ export class AmqpChannel {
     return channel;
   }
 
-  /** Closes the socket without a word. */
+  /** Closes the socket without AMQP's closing handshake. */
   drop(): void {
     this.#connection.close();
   }

@@ -7,13 +7,13 @@ import { type Scene, UNTIL_STALLED_MS } from './stall.js';
 const TIMEOUT_MS = 3000;
 /** The time-out of a client that outlasts every stall. */
 const PATIENT_MS = 60_000;
-/** No session ends in a shorter stall. */
+/** A stall shorter than this must not make the cluster disconnect the stalled node's clients. */
 const HARMLESS_MS = 5000;
-/** By this time, the other nodes have missed the node's heartbeats. */
+/** This long after a stall has begun, the other nodes have missed the stalled node's heartbeats. */
 const NOTICED_MS = 1200;
 const MESSAGES = ['0', '1', '2', '3', '4', '5'];
 
-/** Connects and does the work, until both succeed. @returns the channel, which is still open */
+/** Connects to one of the nodes and runs `work`, repeating both after an outage. @returns the channel, which is still open */
 function withChannel(
   client: ModelClient,
   nodeIds: readonly number[],
@@ -48,7 +48,7 @@ async function declare(
     .messageCount;
 }
 
-/** Takes a message through a new queue. */
+/** Declares a new queue, publishes to it, and waits for the confirms. */
 export async function roundTrip(client: ModelClient, nodeIds: readonly number[]): Promise<void> {
   await AmqpChannel.use(client, nodeIds, async (channel) => {
     await declare(channel, client.name);
@@ -56,7 +56,7 @@ export async function roundTrip(client: ModelClient, nodeIds: readonly number[])
   });
 }
 
-/** The requests that destroy a part of a route, in which the exchange, the queue and the routing key have one name. */
+/** The requests that destroy a part of a route. A route is an exchange bound to a queue; both have the routing key as their name. */
 const DESTRUCTIVE: readonly ((channel: AmqpChannel, name: string) => Promise<unknown>)[] = [
   (channel, queue) => channel.call('queue.delete', { queue }),
   (channel, queue) => channel.call('queue.purge', { queue }),
@@ -70,7 +70,11 @@ async function declareRoute(channel: AmqpChannel, name: string): Promise<void> {
   await channel.call('queue.bind', { queue: name, exchange: name, routingKey: name });
 }
 
-/** A successor is spared even if the old socket stays open. A purged queue stays the same queue, so that client must close. */
+/**
+ * A client gives up on a destructive request to the stalled node, and rebuilds its route through another node. The old request must not
+ * destroy the new route, even if the old socket stays open. Only after a purge must the client close it, since the queue is still the
+ * same.
+ */
 const rebuiltRoute: Scene = async (client, stall) => {
   const { name, random } = client;
   const destroy = random.pick(DESTRUCTIVE);
@@ -119,7 +123,10 @@ const lock: Scene = async (client, stall) => {
   for (const channel of [first, second]) channel?.drop();
 };
 
-/** A publisher without confirms that closes normally. It connects to the node after the stall, or before a freeze. */
+/**
+ * A client publishes without confirms and then closes normally, so all its messages must be stored. It connects to the node after the
+ * stall, or before the node is frozen.
+ */
 const unconfirmed: Scene = async (client, stall) => {
   const { name, random } = client;
   const queues = ['a', 'b', 'c'].map((each) => `${name}-${each}`);
@@ -144,7 +151,10 @@ const unconfirmed: Scene = async (client, stall) => {
   for (const channel of [earlier, publisher, reader]) channel.drop();
 };
 
-/** A consumer closes its socket shortly before its node returns, and must not compete with what that socket still holds. */
+/**
+ * A consumer closes its socket to the stalled node, and consumes through another. Its old connection must neither lock it out nor hold
+ * back messages so that they arrive out of order.
+ */
 const returningConsumer: Scene = async (client, stall) => {
   const { name: queue, random } = client;
   const exclusive = random.chance(0.5);
@@ -159,7 +169,7 @@ const returningConsumer: Scene = async (client, stall) => {
     await consume(channel);
   });
   await stall.begin();
-  // A client cannot notice a stall before the cluster does.
+  // Short stalls are skipped: the scene is about a client that gives up after the other nodes have noticed the stall.
   if (stall.ms < 2 * NOTICED_MS) return first.drop();
   await client.sleep(NOTICED_MS + random.below(stall.ms - NOTICED_MS - UNTIL_STALLED_MS));
   first.drop();

@@ -15,11 +15,12 @@ import type { Workload, WorkloadFactory, World } from './workloads.js';
 
 const SCENES = Object.entries({ ...MQTT_SCENES, ...AMQP_SCENES });
 /**
- * An election begins after 1 s, a peer is disconnected after 2 s, and a lease lasts 2.85 s. Clients wait for 3 to 4 s, sessions end after
- * 7 s, an MQTT node gives up a CONNECT after 10 s, and any other request after 30 s.
+ * The lengths of stalls, chosen to fall on both sides of each time-out. An election begins after 1 s, a peer is disconnected after 2 s,
+ * and a lease lasts 2.85 s. Clients wait for 3 to 4 s, sessions end after 7 s, an MQTT node gives up a CONNECT after 10 s, and any other
+ * request after 30 s.
  */
 const STALLS_MS = [300, 1500, 2500, 3500, 4500, 4500, 5500, 6500, 7500, 9000, 9000, 12_000, 32_000];
-/** Longer than a peer's backoff and a lease together. */
+/** How long the scenes wait after a stall before they check its effects. It exceeds a peer's reconnection backoff plus a lease. */
 const SETTLE_MS = 4000;
 /** A stall may begin this long after the requests were sent, so that it catches them on their way through the cluster. */
 const UNDER_WAY_MS = 3;
@@ -28,7 +29,7 @@ export const devicesWorkload: WorkloadFactory = (world) => new DevicesWorkload(w
 
 class DevicesWorkload implements Workload {
   readonly nodeOptions: Partial<NodeOptions> = { machines: mqttMachines, queueShards: 2 };
-  /** The checks need to know which node stalls, and that the others do not. */
+  /** No random faults are injected, since the checks need to know which node stalls, and that the others do not. */
   readonly faults = [];
   readonly #world: World;
   readonly #playing = new Set<string>();

@@ -16,7 +16,7 @@ function connect(
   return MqttSession.open(client, nodeIds, fields, MQTT_PORT);
 }
 
-/** Connects and does the work, until both succeed. @returns the connection, which is still open */
+/** Connects to one of the nodes and runs `work`, repeating both after an outage. @returns the connection, which is still open */
 function withSession(
   client: ModelClient,
   nodeIds: readonly number[],
@@ -34,7 +34,7 @@ async function leave(session: MqttSession): Promise<void> {
   await session.ask({ cmd: 'disconnect', reasonCode: 0 }).catch(unlessOutage);
 }
 
-/** Publishes as another client. */
+/** Publishes one message to each topic, from a second client that uses the nodes that are not stalled. */
 async function command(client: ModelClient, { others }: Stall, topics: readonly string[]): Promise<void> {
   const publish = async (session: MqttSession): Promise<void> => {
     for (const topic of topics) session.publish(topic, 'command');
@@ -44,8 +44,8 @@ async function command(client: ModelClient, { others }: Stall, topics: readonly 
 }
 
 /**
- * Gives up on the stalled node. A device that has lost its network leaves the socket open, so that only its next connection ends the old
- * one.
+ * Sends a request to the stalled node, and waits a few seconds at most for the answer. Half of the time the socket then stays open, like
+ * that of a device that has lost its network, so that only the device's next connection ends the old one.
  * @param request sends a packet
  */
 async function giveUp(client: ModelClient, { world }: Stall, session: MqttSession, request: () => void): Promise<void> {
@@ -90,7 +90,10 @@ const retainedState: Scene = async (client, stall) => {
   await Promise.all([leave(reader), leave(second)]);
 };
 
-/** The old connection changes a subscription, and the new one changes it back. The session may have had no queue before. */
+/**
+ * A device changes a subscription through the stalled node, reconnects elsewhere and changes it back. The first change must not take
+ * effect late. In some runs the session has had no subscription, and so no queue, before.
+ */
 const subscription: Scene = async (client, stall) => {
   const { name, random } = client;
   const [topic, marker] = [`${name}/topic`, `${name}/marker`];
@@ -118,7 +121,10 @@ const subscription: Scene = async (client, stall) => {
   await leave(last);
 };
 
-/** A client may publish and close without waiting for its CONNACK. A freeze must not make it look like one that has given up. */
+/**
+ * A client may publish and close without waiting for its CONNACK. A node that was frozen meanwhile finds the socket closed, and must still
+ * deliver the message.
+ */
 const hastyPublisher: Scene = async (client, stall) => {
   const topic = client.name;
   await leave(await withSession(client, stall.others, RESUME, (session) => session.subscribe(topic)));
@@ -130,7 +136,7 @@ const hastyPublisher: Scene = async (client, stall) => {
     { cmd: 'publish', topic, payload: 'reading', qos: 0, retain: client.random.chance(0.5), dup: false },
     { cmd: 'disconnect', reasonCode: 0 },
   ];
-  // An isolated node may lose an unacknowledged message.
+  // Only a frozen node is sent the message. An isolated one would be allowed to lose it, since it is never acknowledged.
   if (stall.kind === 'frozen') connection.write(Buffer.concat(packets.map((packet) => encode(packet, 5))));
   connection.close();
   await stall.settled;

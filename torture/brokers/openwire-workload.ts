@@ -72,7 +72,7 @@ class OpenWireSession extends JmsSession {
     if (command.type === 'Response') this.answered(command.correlationId);
     if (command.type === 'ExceptionResponse') this.answered(command.correlationId, command.exception!.message);
     if (command.type !== 'MessageDispatch') return;
-    // Like the Java client, this one reads the dispatch's counter, and ignores the message's.
+    // Like the Java client, this one takes the redelivery count from the MessageDispatch command, not from the message inside it.
     const { consumerId, redeliveryCounter } = command;
     const { messageId: lastMessageId, content } = command.message!;
     const ack = { type: 'MessageAck', consumerId, lastMessageId, messageCount: 1 } as const;

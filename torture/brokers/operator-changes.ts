@@ -23,10 +23,10 @@ import type { ClusterClient } from '../../src/client/cluster-client.js';
 import { changeQuotas, listQuotas } from '../../src/client/quotas.js';
 import { FrameType } from '../../src/rpc/protocol.js';
 
-/** A topic and a queue that always exist. */
+/** The name of a topic, and of a queue, that the workload never deletes. */
 export const KEPT = 'kept';
 const CYCLED = 'cycled';
-/** Retention is set to this plus the setting's number, so that nothing expires. */
+/** A change stores its number as a retention time. This much is added to the number, so that no record expires during a run. */
 const RETENTION_MS = 100 * 86_400_000;
 
 /** Kafka's numbers for a topic resource, the read operation, an allowing rule and SCRAM-SHA-256. */
@@ -36,9 +36,12 @@ interface ChangeOf<Via extends string> {
   readonly via: Via;
   /** The name of the command, frame type or API in its protocol's table. */
   readonly command: string;
-  /** The setting after the change. @param number is positive, and no other change has it */
+  /** The setting's value after the change. @param number is positive, and no other change has it */
   to(number: number, before: number): number;
-  /** The errors that show the setting's value and change nothing. After any other, the outcome is unknown. */
+  /**
+   * The error codes that mean that nothing was changed, each with the value that the setting must then have had. After any other error,
+   * the outcome is unknown.
+   */
   readonly shows?: Readonly<Record<string, number>>;
 }
 
@@ -48,7 +51,7 @@ export type Change =
 
 export interface Setting {
   readonly name: string;
-  /** A linearizable read. */
+  /** Reads the setting's value, linearizably. */
   read(cluster: ClusterClient): Promise<number>;
   readonly changes: readonly Change[];
 }

@@ -25,28 +25,30 @@ import { checkRegister, type RegisterCall } from './register-history.js';
 import type { Workload, WorkloadFactory, World } from './workloads.js';
 
 const OPERATORS = 14;
-/** Rounds begin until this time even in a shorter run, since one long stall may fill that. */
+/** The workload begins new rounds until this time even if the run is shorter, since one long stall could take up a whole short run. */
 const LEAST_MS = 30_000;
-/** Below and above an election, a session's time-out, a client's attempt, and a node's own retries. */
+/**
+ * The lengths of stalls, chosen to fall on both sides of the time-outs of an election, a session, a client's attempt and a node's retries.
+ */
 const STALLS_MS = [300, 800, 2000, 2000, 4000, 7000, 7000, 12_000, 40_000];
 const PATIENCE_MS = [200, 600, 2000, 8000];
-/** A stall may begin this long after the requests, which is about the time that a change takes. */
+/** A stall may begin up to this long after the requests were sent, so that it interrupts changes at every stage. */
 const LATE_STALL_MS = 6;
-/** The end of a connection reaches the node within this time. */
+/** The time within which a node learns that a client has closed its connection. */
 const CLOSE_MS = 5;
-/** A node that is back has carried out what it held after this time. */
+/** The wait after a stall, in which the node carries out any requests that it still holds. */
 const SETTLE_MS = 3000;
-/** Errors that no stall explains. */
+/** Error codes that a stall cannot cause, so that they fail the run. */
 const MISTAKES = ['PROTOCOL_ERROR', 'INVALID_ARGUMENT', 'NOT_AUTHORIZED', 'UNSUPPORTED_VERSION'];
 
 interface Operator {
   readonly process: ModelClient;
-  /** A client that lives as long as the operator. The others run one command each, as the CLI does. */
+  /** A client that lives as long as the operator. The operator's other clients run one command each, as the CLI does. */
   readonly lasting: ClusterClient;
   readonly patienceMs: number;
   /** A Kafka connection that was opened before the stall, as an admin client's is. */
   idle?: ModelConnection | undefined;
-  /** The changes that were given up, and must not follow this operator's next change of the same setting. */
+  /** The changes that this operator has given up on. They must not take effect after its next change of the same setting. */
   unsettled: { readonly setting: Setting; readonly call: RegisterCall; readonly needsLasting: boolean }[];
 }
 

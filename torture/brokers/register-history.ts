@@ -9,7 +9,7 @@ export interface RegisterCall {
   readonly beganAt: number;
   /** When the call returned; infinite if it was given up. */
   readonly endedAt: number;
-  /** The value after the call; undefined if the call cannot have happened at this value. */
+  /** Maps the value before the call to the value after it; undefined if the call's result is impossible with that value. */
   readonly step: (value: number) => number | undefined;
   /** The given-up calls that cannot take effect after this one. */
   readonly outdates?: readonly RegisterCall[];

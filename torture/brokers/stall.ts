@@ -2,7 +2,7 @@
 import type { ModelClient } from './model-client.js';
 import type { World } from './workloads.js';
 
-/** The stall has begun this long after `Stall.begin` has resolved. */
+/** The longest time between `Stall.begin` resolving and the stall beginning. */
 export const UNTIL_STALLED_MS = 10;
 
 export interface Stall {
@@ -15,9 +15,12 @@ export interface Stall {
   begin(): Promise<void>;
   /** Resolves when the node runs again, or its links are restored. */
   readonly ended: Promise<void>;
-  /** Resolves when the node has had the time to execute whatever it still held. */
+  /** Resolves some time after `ended`, when the node has had time to execute the requests that it still held. */
   readonly settled: Promise<void>;
 }
 
-/** What one client does around a stall. Its name is unique, and serves for its client id, topics and queues. Throws on a violation. */
+/**
+ * What one client does before, during and after a stall. The client's name is unique, and serves as its client id and names its topics and
+ * queues. A scene throws if the broker violates a guarantee.
+ */
 export type Scene = (client: ModelClient, stall: Stall) => Promise<void>;

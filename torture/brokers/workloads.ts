@@ -47,7 +47,9 @@ export interface Workload {
   readonly clockDrift?: number;
   /** The random faults, if the usual ones would get in the way of the workload's own. */
   readonly faults?: readonly Fault[];
-  /** The workload's own faults may outlast `isStopped`, and it ends them itself. */
+  /**
+   * Whether the workload ends its own faults, which may outlast `isStopped`. The simulation then does not heal them when the load stops.
+   */
   readonly endsItsFaults?: boolean;
   /** The log that `faults` may corrupt. Without one, no fault destroys flushed data. */
   readonly damaged?: DamagedMachine;

@@ -12,10 +12,16 @@ import type { Exit, Round } from './schedule.js';
 
 /** How long a node runs alone, unless --outage says otherwise. */
 export const ALONE_MS = 3000;
-/** The waits within which a leader stores a record. Together they are too short for paused followers to start an election afterwards. */
+/**
+ * The pauses before each search of a node's files for a probe, a record that only a leader would store. Their sum is too short for the
+ * paused followers to start an election when they resume.
+ */
 const PROBE_WAITS_MS = [20, 60, 200];
 const PROBES_PER_NODE = 3;
-/** After so many rounds without any sign of a leader, the records count as illegible. */
+/**
+ * If no leader was found in this many first rounds, the player assumes that it cannot recognize records in the broker's files, and
+ * guesses.
+ */
 const BLIND_ROUNDS_MAX = 2;
 const IN_FLIGHT_MS = 100;
 const POLL_MS = 20;
@@ -23,27 +29,27 @@ const POLL_MS = 20;
 const SEARCH_MS = 100;
 /** The time that a node gets to finish its catch-up once it has stored the last record. */
 const SETTLE_MS = 300;
-/** Some brokers update a returning node only with the next record, so a handover does not wait for the whole patience. */
+/** The longest wait for a returning node to catch up. It is limited because some brokers update such a node only with the next record. */
 const CATCH_UP_MS_MAX = 20_000;
 const BATCH_RECORDS = 100;
-/** A slow broker gets fewer records than its round asks for. */
+/** The time limit for writing a round's records. A slow broker gets fewer records than the round asks for. */
 const WRITE_MS_MAX = 10_000;
 
 /** What a node has to do between its return and the next acknowledgement. */
 export type Phase = 'recovery' | 'catch-up' | 'truncation';
 
-/** How the nodes are started and ended, which differs under strace, and who is told. */
+/** How the player starts and ends nodes, which differs under strace, and the callbacks through which it reports its progress. */
 export interface Controls {
   start(ids: readonly number[]): void;
   /** @param away all nodes that do not work afterwards @param begin when the first of the killed stopped working */
   kill(ids: readonly number[], away: readonly number[], begin: number): Promise<void>;
   stop(ids: readonly number[]): Promise<void>;
   pause(id: number): Promise<void>;
-  /** Partitions a node from all others. @returns what ends the partition */
+  /** Partitions a node from all others. @returns a function that ends the partition */
   cutOff?(id: number): () => void;
   onPauseEnd?(id: number, begin: number): void;
   onPhase?(id: number, phase: Phase | undefined): void;
-  /** Asked after each round's writes. */
+  /** Whether the run has found an anomaly, which ends the schedule early. It is asked at most once a round, when the majority works. */
   hasFailed?(): Promise<boolean>;
 }
 
@@ -66,7 +72,9 @@ export interface Played {
   readonly rounds: readonly PlayedRound[];
   readonly steps: readonly PlayedStep[];
   readonly notTried: ReadonlySet<string>;
-  /** Set if a majority has not worked without the other nodes, which no target promises. */
+  /**
+   * The time-out's message, if a majority did not work while the other nodes were away. That is no failure, since no target promises it.
+   */
   readonly whyNoMajority: string | undefined;
 }
 
@@ -91,15 +99,15 @@ export class Player implements Played {
   readonly #load: TargetLoad;
   readonly #controls: Controls;
   readonly #aloneMs: number;
-  /** The node that has each role. */
+  /** The node id for each role of the schedule. Nodes swap roles when another one leads than the schedule expected. */
   readonly #cast: number[];
   readonly #down = new Set<number>();
   /** When each paused node was paused. */
   readonly #paused = new Map<number, number>();
-  /** What ends the partition of each node that is cut off. */
+  /** For each node that is cut off, the function that reconnects it. */
   readonly #heals = new Map<number, () => void>();
   readonly #due = new Map<number, Phase>();
-  /** The nodes that have acknowledged nothing since their start, and so may lack what a kill has cost them. */
+  /** The nodes that have acknowledged nothing since their restart, and so may still lack records that they lost when they were killed. */
   readonly #unproven = new Set<number>();
   /** The sends that the last round did not wait for. */
   #unanswered: Promise<unknown> = Promise.resolve();
@@ -115,8 +123,9 @@ export class Player implements Played {
   }
 
   /**
-   * All nodes run before, and have acknowledged a record afterwards. The load is left idle.
-   * @throws VarveError TIMEOUT if they do not; CLOSED if a node exits
+   * Plays the rounds. All nodes must be running at the call. At the end, each runs again and has acknowledged a record, and the load is
+   * idle.
+   * @throws VarveError TIMEOUT if a node acknowledges nothing; CLOSED if a node exits
    */
   async play(rounds: readonly Round[]): Promise<void> {
     const { nodeIds } = this.#target;
@@ -127,7 +136,8 @@ export class Player implements Played {
       const hasLeader = (this.rounds.at(-1)?.round.leaderExit ?? 'stay') === 'stay';
       this.rounds.push({ round, beganMs: Date.now(), ids });
       await this.#assemble(ids, round);
-      // New records would be synced together with what a returning node has fetched, and so would hide a missing sync.
+      // Let the last round's sends finish before sending more. A returning node would sync new records together with those that it has
+      // fetched, which would hide a missing sync of the fetched ones.
       if (hasLeader) await this.#within(this.#aloneMs, this.#unanswered);
       if (round.records === 0) await this.#wait(`let ${named(ids)} elect a leader`);
       else if (!(await this.#works(ids, round.isHurried)) || (await this.#hasFailed(round, ids))) break;
@@ -148,7 +158,7 @@ export class Player implements Played {
       this.#note(`read the records again through ${named(ids)}`);
       await this.#within(this.#aloneMs, this.#load.reread(ids));
     }
-    // A pause or partition may permit a loss, and enters the history only at its end.
+    // The history is not checked during a pause or partition. Such a fault may permit a loss, but is recorded only when it ends.
     return this.#paused.size + this.#heals.size === 0 && this.#controls.hasFailed();
   }
 
@@ -182,7 +192,7 @@ export class Player implements Played {
     for (const id of ids) this.#load.setAway(id, true);
     this.#bringBack(ids);
     this.#note(`let ${named(ids)} catch up without clients`);
-    // If the records are not legible in the files, nothing ends the wait early.
+    // The wait ends when the last record is found in the node's files. If no record has ever been found there, a shorter limit applies.
     const endMs = performance.now() + (this.#hasFoundLeader ? CATCH_UP_MS_MAX : this.#aloneMs);
     const latest = [...this.#load.acknowledged].slice(-1);
     for (const id of ids) {
@@ -231,11 +241,15 @@ export class Player implements Played {
     await this.#leave(exits);
   }
 
-  /** Pauses all members but the leader, which is the one that still stores new records, and gives it its role. */
+  /**
+   * Finds the leader by pausing all members but one in turn: only a leader stores a new record while it is alone. The leader gets `role`,
+   * and the others stay paused.
+   */
   async #isolateLeader(role: number, ids: readonly number[]): Promise<number> {
     const expected = ids.includes(this.#cast[role]!) ? this.#cast[role]! : ids[0]!;
     const candidates = [expected, ...ids.filter((id) => id !== expected)];
-    // On a slow machine a probe starts an election, which the probed node tends to win. So later probes stay with one node.
+    // On a slow machine, pausing the others starts an election, which the probed node tends to win. So after one probe of each node, each
+    // is probed several times in a row.
     const probes = [...candidates, ...candidates.flatMap((id) => Array<number>(PROBES_PER_NODE - 1).fill(id))];
     for (const id of this.#hasFoundLeader || this.#blindRounds < BLIND_ROUNDS_MAX ? probes : []) {
       const others = ids.filter((other) => other !== id);
@@ -269,7 +283,7 @@ export class Player implements Played {
     return Array.from({ length: count }, () => this.#load.send(id)?.isAcknowledged ?? Promise.resolve(false));
   }
 
-  /** Resolves in the instant of the last acknowledgement, when only the leader knows of that commit. */
+  /** Writes records through a node. Resolves right at the last acknowledgement, when only the leader knows that the record is committed. */
   async #write(id: number, records: number): Promise<void> {
     const began = performance.now();
     const endMs = began + WRITE_MS_MAX;
@@ -347,7 +361,7 @@ export class Player implements Played {
     this.#heals.set(id, this.#controls.cutOff(id));
   }
 
-  /** Takes the nodes away in the same instant. */
+  /** Kills, stops and pauses the given nodes, all at the same moment. */
   async #leave(exits: Partial<Record<Exit, readonly number[]>>): Promise<void> {
     const { kill: killed = [], stop: stopped = [], pause: paused = [] } = exits;
     for (const [exit, ids] of Object.entries(exits)) {

@@ -11,7 +11,10 @@
  */
 import { Prng } from '../../harness/prng.js';
 
-/** A node that is cut off keeps running and keeps its clients. What it sends to the other nodes arrives when it returns. */
+/**
+ * How a node leaves a round. One that is cut off keeps running and keeps its clients, and what it sends to the other nodes arrives when it
+ * returns.
+ */
 export type Exit = 'stay' | 'kill' | 'pause' | 'stop' | 'cut off';
 
 export interface Ending {
@@ -29,7 +32,7 @@ export interface Ending {
 export interface Round {
   /** The roles that run in this round. The first gets the head start. */
   readonly members: readonly number[];
-  /** How the nodes leave that still run but are not members. */
+  /** What happens to the outsiders: the nodes that still run when the round begins, but are not among its members. */
   readonly outsidersExit: 'kill' | 'pause' | 'cut off';
   /**
    * Whether the outsiders leave only after the returning members have caught up. No client connects or writes in between, so all logs
@@ -41,11 +44,14 @@ export interface Round {
    * until its timer is overdue campaigns first, in the very next term.
    */
   readonly headStart: 'none' | 'alone' | 'overdue';
-  /** The role that goes to whichever member turns out to lead. */
+  /** The role of the expected leader. The player gives it to whichever member turns out to lead. */
   readonly leader: number;
   /** Whether the round goes on after one acknowledgement, although a returning node may still be recovering or catching up. */
   readonly isHurried: boolean;
-  /** Whether the consumers of the members read the schedule's records again. A later catch-up may repair what they would miss now. */
+  /**
+   * Whether the members' consumers read all of the schedule's records again in this round. A check only at the end could miss a loss that
+   * a later catch-up repairs.
+   */
   readonly rereads: boolean;
   /** Whether the round's records, and its sends in flight, go through a follower. */
   readonly isForwarded: boolean;
@@ -59,18 +65,18 @@ export interface Round {
   readonly frozenSends: number;
 }
 
-/** What a schedule is made of. */
+/** What one kind of schedule must achieve, and the choices from which its rounds are drawn. */
 interface Aim {
-  /** The fewest rounds. More are added until the schedule has all that it needs. */
+  /** The least number of rounds. More are added until the schedule brings about all situations in `needs`. */
   readonly rounds: number;
-  /** The situations that every seed brings about. */
+  /** The names of the situations that the schedule must bring about, whatever the seed. */
   readonly needs: readonly string[];
   readonly endings: readonly Ending[];
   readonly leaderExits: readonly Exit[];
   readonly records: readonly number[];
   /** Whether a round now and then stores `FAR_RECORDS`. */
   readonly hasLags?: boolean;
-  /** Whether every round waits for all its members. A kill while strace attaches would leave a gap in the trace. */
+  /** Whether no round may be hurried (`Round.isHurried`). That could kill a node while strace attaches, and leave a gap in the trace. */
   readonly isPatient?: boolean;
 }
 
@@ -79,11 +85,11 @@ export const FAR_RECORDS = 1000;
 const TAILS = [2, 60];
 const IN_FLIGHT = 8;
 const FROZEN_SENDS = [0, 3];
-/** The records with which the player waits for a majority and finds its leader. */
+/** About how many extra records the player writes in a round, to see that the majority works and to find its leader. */
 const PROBES = 6;
 const MUTATIONS = 600;
 const EXTENSIONS_MAX = 100_000;
-/** What a needed situation is worth, which is more than all others together. */
+/** The score for each situation in `Aim.needs`. It outweighs all other situations together. */
 const NEEDED_WEIGHT = 1000;
 
 const QUIET: Ending = { moment: 'acknowledged', followers: 'stay' };
@@ -178,27 +184,33 @@ export const AIMS = {
 
 export type AimName = keyof typeof AIMS;
 
-/** What the generator expects of a node. */
+/** The state that the generator expects a node to be in between two rounds. */
 interface Replica {
   exit: Exit;
   roundsAway: number;
-  /** The waits since its last sends. Its clients give up after a few. */
+  /** How often the player has waited for some seconds since this node's last sends. The node's clients give up after a few such waits. */
   waits: number;
-  /** The sends that its last round did not wait for. */
+  /** How many sends to this node were still unanswered when its last round ended. */
   unanswered: number;
-  /** The committed records that it lacks. */
+  /** How many committed records the node lacks. */
   missed: number;
-  /** The records that only it has. */
+  /** How many records only this node has, because it stored them as a leader and could not replicate them. */
   tail: number;
-  /** Whether the others have adopted an older tail than its own, and have committed nothing since. It can still win (Raft, figure 8). */
+  /**
+   * Whether the other nodes have adopted unreplicated records that are older than this node's, and have committed nothing since. This node
+   * can then still win an election and overwrite them (figure 8 of the Raft paper).
+   */
   isRival: boolean;
-  /** How many records had been committed when its process last fetched those that it had missed. A snapshot does not count. */
+  /**
+   * How many records were committed when the node last fetched those that it had missed; undefined if it has not done so since its start,
+   * or has needed a snapshot.
+   */
   caughtUpAt: number | undefined;
-  /** Whether it left in a handover. */
+  /** Whether the node left right after the returning nodes had caught up (`Round.isHandover`). */
   hasHandedOver: boolean;
-  /** Whether it led its last round. */
+  /** Whether the node was the leader of the last round in which it ran. */
   hasLed: boolean;
-  /** Whether it was sent records while it was paused. */
+  /** Whether the node was sent records while it was paused. */
   hasOldRequests: boolean;
 }
 
@@ -227,7 +239,7 @@ class Forecast {
   #last: Round | undefined;
   #committed = 0;
   #tailsInARow = 0;
-  /** Whether the last round replicated nothing. The clients of a node that has left sends unanswered would repeat them. */
+  /** Whether the last round replicated nothing: it wrote no records, and no member had unanswered sends, which its clients would repeat. */
   #wasIdle = false;
 
   constructor(nodes: number) {
@@ -260,11 +272,11 @@ class Forecast {
     return (this.#last?.leaderExit ?? 'stay') === 'stay';
   }
 
-  /** Draws a round that can follow. */
+  /** Draws a random round that is possible in this state of the cluster. */
   draw(aim: Aim, random: Prng): Round {
     const replicas = this.#replicas;
     const roles = replicas.map((_, role) => role);
-    // The first round may leave out nodes that run.
+    // All nodes run before the first round, but only role 0 is counted, so that this round too can be a bare majority.
     const running = roles.filter((role) => replicas[role]!.exit === 'stay' && (this.#last !== undefined || role === 0));
     const outsider = this.#last && running.length > 0 && random.chance(0.35) ? random.pick(running) : undefined;
     const members = running.filter((role) => role !== outsider);
@@ -277,8 +289,8 @@ class Forecast {
     const away = roles.filter((role) => !running.includes(role)).map((role) => ({ role, turn: turnOf(role) }));
     for (const { role } of away.sort((a, b) => a.turn - b.turn)) if (members.length < size) members.push(role);
     const isLag = aim.hasLags && random.chance(0.1);
-    // A round without records must know who wins, since a record that finds the leader by way of a follower would be committed.
-    // A paused node may be fitter than expected: when it wakes, it reads all that has reached its sockets meanwhile.
+    // A round may write no records only if its winner is known, since probing a follower to find the leader would commit a record. With a
+    // paused member the winner is unknown: on waking, it reads all that has reached its sockets, so its log may be longer than expected.
     const isAnyPaused = members.some((role) => replicas[role]!.exit === 'pause');
     const isWinnerKnown = !isAnyRunning && !isAnyPaused && this.#fittestOf(members) === members[0];
     const records = isLag ? FAR_RECORDS : random.pick(aim.records) || Number(!isWinnerKnown);
@@ -291,7 +303,7 @@ class Forecast {
     const leaderExit = forcedExitOf(ending, records) ?? random.pick(aim.leaderExits);
     const isAnyReturning = members.some((role) => replicas[role]!.exit !== 'stay');
     const isHandover = outsider !== undefined && isAnyReturning && this.#hasLeader && random.chance(0.6);
-    // A program need not handle a signal to stop while it starts.
+    // A round that ends with a graceful stop is never hurried, since a program need not handle the stop signal while it is still starting.
     const mayHurry = isAnyReturning && 2 * running.length > roles.length && leaderExit !== 'stop' && !aim.isPatient;
     const outsidersExits = aim.leaderExits.filter((exit) => exit !== 'stay' && exit !== 'stop');
     return {
@@ -311,7 +323,10 @@ class Forecast {
     };
   }
 
-  /** Whether more members can win a round's election than any majority must have. The roles may then go to other nodes than expected. */
+  /**
+   * Whether the winner of a round's election is uncertain, because more members are up to date than every majority must include. The roles
+   * may then go to other nodes than expected.
+   */
   #isOpen({ members, leader }: Round): boolean {
     if (this.#hasLeader && leader === this.#last?.leader) return false;
     const { length } = this.#replicas;
@@ -326,7 +341,7 @@ class Forecast {
     return members.toSorted((a, b) => fitness(b) - fitness(a))[0]!;
   }
 
-  /** What a round's beginning puts to the test. The heavier a situation, the more rules of Raft depend on it. */
+  /** The situations that arise as this round begins. Each has a weight, which is higher the more rules of Raft it tests. */
   situationsOf(round: Round): Situation[] {
     if (this.#last === undefined) return [];
     const { members, outsidersExit, isHandover, isHurried } = round;
@@ -340,9 +355,12 @@ class Forecast {
     return [[isHandover ? `${leaves}, after a handover` : leaves, 3], ...this.#returnsOf(round, returning)];
   }
 
-  /** What the returning nodes bring along, and who updates them. */
+  /**
+   * The situations that returning nodes cause: waking up with old requests, or being updated by a leader that once had to catch up itself.
+   */
   #returnsOf(round: Round, returning: readonly Replica[]): Situation[] {
-    // What a node has fetched takes another path into its log than what it has followed, and must be passed on all the same.
+    // A broker stores the records that it fetches to catch up by other code than those that it replicates live. As a leader it must pass
+    // on both.
     const { caughtUpAt } = this.#replicas[round.leader]!;
     const passesOn = caughtUpAt !== undefined && round.rereads && !this.#isOpen(round);
     return returning.flatMap(({ exit, missed, tail, hasHandedOver, hasLed, hasOldRequests }): Situation[] => {
@@ -361,7 +379,7 @@ class Forecast {
     });
   }
 
-  /** How a round follows upon the ending of the last one. */
+  /** The situations that arise from how the last round ended, combined with which nodes run in this one. */
   #successionsOf({ members, headStart }: Round, last: Round): Situation[] {
     const { ending, leader } = last;
     const present = members.map((role) => this.#replicas[role]!);
@@ -390,7 +408,7 @@ class Forecast {
       found.push([`the leader needs a node that is ${standing}`, 4]);
       if (ending.moment !== 'acknowledged') found.push([`${ending.moment} waits for a node that is ${standing}`, 4]);
     }
-    // A leader that wakes from a pause does not campaign, but still gives orders.
+    // A head start after a pause is a situation of its own: a leader that wakes up does not campaign, but acts as if it still led.
     if (headStart !== 'none' && absent.length > 0)
       found.push(present[0]!.exit === 'pause' ? [`${first} wakes first`, 4] : [`${first} campaigns first`, 7]);
     if (first === 'rival' && fate === 'is replaced') found.push(['a rival replaces the leader', 4]);
@@ -416,7 +434,7 @@ class Forecast {
     for (const [role, replica] of this.#replicas.entries()) {
       if (members.includes(role)) {
         const exit = role === leader ? leaderExit : followersExit;
-        // A paused follower gets the tail when it wakes.
+        // Paused followers receive the leader's last records when they wake, so these do not remain an unreplicated tail.
         const tail = role === leader && ending.moment === 'tail' && followersExit !== 'pause' ? unanswered : 0;
         const fetchedAt = standingOf(replica) === 'behind' ? this.#committed : undefined;
         const caughtUpAt = replica.missed > 0 ? fetchedAt : replica.caughtUpAt;
@@ -458,7 +476,7 @@ class Forecast {
 
 export interface Schedule {
   readonly rounds: readonly Round[];
-  /** The situations that it is expected to bring about. */
+  /** The names of the situations that the schedule is expected to bring about. */
   readonly situations: readonly string[];
 }
 
@@ -485,7 +503,7 @@ function scheduleFrom(aim: Aim, nodes: number, seeds: readonly number[]): Schedu
   return { rounds, situations: [...times.keys()], score };
 }
 
-/** Whether rounds that follow upon a forecast bring about one of these situations. */
+/** Whether the rounds drawn from `seeds`, beginning in the state `before`, bring about one of the wanted situations. */
 function bringsAbout(wanted: readonly string[], aim: Aim, before: Forecast, seeds: readonly number[]): boolean {
   const forecast = before.copy();
   return seeds.some((seed) => {
@@ -496,7 +514,10 @@ function bringsAbout(wanted: readonly string[], aim: Aim, before: Forecast, seed
   });
 }
 
-/** Climbs from a random schedule to a good one by drawing a few neighboring rounds anew, appends what it still needs, and climbs on. */
+/**
+ * Searches for a schedule with a high score. It improves a random schedule by redrawing a few neighboring rounds at a time, appends rounds
+ * for the needed situations that are still missing, and improves the result again.
+ */
 export function generateSchedule(name: AimName, nodes: number, seed: number): Schedule {
   const aim: Aim = AIMS[name];
   const random = new Prng(seed);

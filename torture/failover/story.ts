@@ -3,12 +3,12 @@ import type { Operation } from '../checker/operation.js';
 import { type PlayedStep, stepLines } from './player.js';
 
 export interface StoryEvent {
-  /** On the clock of `performance.now()`. */
+  /** When the event happened, on the clock of `performance.now()`. */
   readonly time: number;
   readonly text: string;
 }
 
-/** A broker that repeats a record without end must not flood the report. */
+/** The most events in a story, so that a broker that repeats a record without end does not flood the report. */
 const EVENTS_MAX = 30;
 const INDENT = ' '.repeat(9);
 

@@ -196,7 +196,7 @@ export class ModelQueue {
     return message !== undefined;
   }
 
-  /** Lets a message that is about to return exceed the limits. */
+  /** Raises the queue's limits by one message, for a delivery that was interrupted and is about to return to the queue. */
   spare({ bodySize }: ModelMessage): void {
     this.#spareCount++;
     this.#spareBytes += bodySize;

@@ -263,7 +263,7 @@ export class MovedMachine {
     });
   }
 
-  /** A handle reports a failed disk by its own code, which is right only on the node that has it. */
+  /** Fails the run if a call rejects with an unexpected error. DISK_FAILED is expected only on a node whose own disk has failed. */
   #guard(node: Node, call: Promise<void>): Promise<void> {
     return call.catch((error: unknown) => {
       const code = error instanceof VarveError ? error.code : '';

@@ -120,7 +120,7 @@ export class SimStream implements ByteStream {
     return this.process.machine.host;
   }
 
-  /** As a real socket, a paused one knows of the peer's end before it emits it. */
+  /** Imitates the private field of a real socket, which shows that the peer has closed even while a paused socket has not emitted 'end'. */
   get _readableState(): { readonly ended: boolean } {
     return { ended: this.#arrived.at(-1) === 'end' };
   }

@@ -48,7 +48,7 @@ export function tornTruncation(from: Change): Loss | undefined {
   return { from, range: [Math.min(sizeBefore!, Math.ceil(data.size / PAGE_BYTES) * PAGE_BYTES), Infinity] };
 }
 
-/** Whether the loss of a range takes something from a change. */
+/** Whether losing this range of a file undoes any part of the change. */
 export function reaches(change: Change, range: Range): boolean {
   const { data } = change;
   return data?.do === 'write' ? overlaps(change, range) : range[1] === Infinity && (data?.size ?? 0) > range[0];

@@ -18,9 +18,9 @@ import { lastChangeOf } from './story.js';
 import type { Recording } from './subject.js';
 import { exposuresOf } from './syncs.js';
 
-/** The most states for the call sites of a failover, as a share of `--states`. */
+/** The share of `--states` that may be spent on crash states at the call sites of a failover. */
 const SITES_SHARE = 1 / 3;
-/** The most of those states that go to the losses on which a promise depends. */
+/** The part of that share that may be spent on losing operations on which an acknowledged or read record depends (stakes.ts). */
 const STAKES_SHARE = 2 / 3;
 const ELECTIONS_MAX = 3;
 const FAULT = 'majorities: a power cut in a failover';
@@ -40,7 +40,8 @@ export async function cutFailover(run: StagesRun, majorities: readonly number[][
   if (whyUseless !== undefined) return void report.notTried.push(`power cuts in a failover: ${whyUseless}`);
   run.count('traced failover rounds', played!.rounds.length);
   report.notTried.push(...played!.notTried);
-  // A restart without strace tells whether an early end is the fault of what the nodes have stored.
+  // First restart the nodes from their final files, without strace. If the failover ended early, this shows whether the stored data is to
+  // blame.
   await trials.run({ fault: 'majorities: a failover', recording, state: { cutMs: endMs, losses: [] } });
   if (error) report.notTried.push(`the rest of a traced failover: ${error.message}`);
   if (!disks.some(({ changes }) => changes.some((change) => change.atMs > readyMs && discardsData(change)))) {
@@ -57,7 +58,10 @@ export async function cutFailover(run: StagesRun, majorities: readonly number[][
   await explorer.explore({ fault: FAULT, recording }, readyMs, 0, states - spent);
 }
 
-/** Loses an operation of each site at a promise that depends on it. @returns how many states that took */
+/**
+ * For each call site, tries crash states that lose one of its operations while an acknowledged or read record depends on it.
+ * @returns the number of states that were tried
+ */
 async function cutAtStakes(
   { trials, subject }: StagesRun,
   recording: Recording,
@@ -77,7 +81,7 @@ async function cutAtStakes(
   return due.length;
 }
 
-/** Cuts at the promises that came before any node of some majority had their record on its disk. */
+/** Cuts the power at moments when a record had been acknowledged or read, although some majority did not have it on any disk yet. */
 async function cutAtEarlyPromises(
   run: StagesRun,
   recording: Recording,
@@ -94,7 +98,7 @@ async function cutAtEarlyPromises(
   }
 }
 
-/** The first write of each record on any node, in their order. Only a leader makes those. */
+/** The writes that first store each record on any node, in order of time. Only a leader makes such a write. */
 function firstWritesOf({ disks }: Recording): Change[] {
   const seen = new Set<string>();
   return disks
@@ -108,8 +112,8 @@ function firstWritesOf({ disks }: Recording): Change[] {
 }
 
 /**
- * Cuts as the winner of an election stores its first record, which its voters lack. They return without it, and a node that missed the
- * election campaigns for the same term. If a voter has forgotten its vote, that term gets a second leader.
+ * Cuts the power as the winner of an election stores its first record, which its voters lack. The voters restart without the winner, and a
+ * node that missed the election campaigns for the same term. If a voter has forgotten its vote, that term gets a second leader.
  */
 async function cutElections(run: StagesRun, recording: Recording): Promise<void> {
   const { disks, played } = recording;
@@ -119,10 +123,10 @@ async function cutElections(run: StagesRun, recording: Recording): Promise<void>
   const elections = played!.rounds.flatMap(({ beganMs, ids, round }, i) => {
     const before = played!.rounds[i - 1];
     const write = writes.find(({ atMs }) => atMs > beganMs);
-    // A node that had left earlier lacks records, and would get no vote.
+    // The rival must have run in the previous round. A node that left earlier lacks records, and would get no vote.
     const rival = before?.ids.find((id) => !ids.includes(id));
     if (before?.round.leaderExit === 'stay' || rival === undefined || write === undefined) return [];
-    // Without a head start, a split vote may have used up the next term.
+    // Only a winner with an overdue timer is sure to have the very next term. Otherwise a split vote may have used that term up.
     return { write, ids, rival, isNextTerm: round.headStart === 'overdue' };
   });
   elections.sort((a, b) => Number(b.isNextTerm) - Number(a.isNextTerm));
@@ -140,7 +144,10 @@ async function cutElections(run: StagesRun, recording: Recording): Promise<void>
   }
 }
 
-/** The majority that has the node which the state harms, and otherwise the nodes that have not written for longest. */
+/**
+ * Chooses the majority that is least able to hide a loss: the node that the crash state harms, and those that have not written for
+ * longest.
+ */
 function leastStocked(recording: Recording, state: CrashState, majorities: readonly number[][]): number[] {
   const { cutMs, losses } = state;
   const latest = losses.map(({ from }) => from).sort((a, b) => b.atMs - a.atMs)[0] ?? lastChangeOf(recording, cutMs);

@@ -38,10 +38,10 @@ export interface Naming {
 
 export const STABLE_NAMING: Naming = {
   file: (disk, path) => shapeOf(disk.temporaries.has(path) ? join(dirname(path), 'tmp') : path),
-  // In a wrapper's own callback, the stack has no other frames.
+  // Frames of libraries that wrap node:fs are skipped, unless the stack has no others, as in such a library's own callback.
   frames: (stack) => (stack.every(isWrapper) ? stack : stack.filter((frame) => !isWrapper(frame))),
 };
-/** Users have accepted the names of earlier releases. */
+/** How earlier releases named findings. Users may have listed those names as accepted, so they still match. */
 export const RELEASED_NAMINGS: readonly Naming[] = [
   // Release 0.5.0 kept the letters of a temporary file's name.
   { file: (_, path) => withoutNumbers(path), frames: (stack) => stack },
@@ -102,8 +102,11 @@ export function siteOf(disk: TracedDisk, operation: Operation, naming = STABLE_N
 export type Effect = 'lost' | 'torn' | 'shortened' | 'failed';
 
 /**
- * How far a site of a failover has got. `unreached`: no promise depended on its node while its data was needed. `synced`: the data was
- * durable at each such promise. `exposed`: it was not. `tried`: it was lost there.
+ * What is known about losing a call site's data in a failover. A promise is the acknowledgement or the read of a record.
+ * `unreached`: no promise depended on the site's node while the data was needed.
+ * `synced`: the data was durable at each such promise.
+ * `exposed`: the data was not yet durable at such a promise.
+ * `tried`: a crash state has lost the data at such a promise.
  */
 export type Stake = 'unreached' | 'synced' | 'exposed' | 'tried';
 
@@ -113,7 +116,7 @@ export class SiteCoverage {
   readonly #texts = new Map<string, string>();
   /** For each class of crash state at a site, whether it was tried. */
   readonly #classes = new Map<string, boolean>();
-  /** For the sites of a failover, the loss that counts is one on which a promise depends (stakes.ts). */
+  /** The stake of each call site of a failover, by site id. There a loss counts as tried only if a promise depended on it (stakes.ts). */
   readonly #stakes = new Map<string, Stake>();
 
   setStake(site: Site, stake: Stake): void {
@@ -121,7 +124,7 @@ export class SiteCoverage {
     this.#stakes.set(site.id, stake);
   }
 
-  /** The sites of a failover on which no promise has depended. */
+  /** The call sites of a failover on whose data no acknowledged or read record has depended. */
   get unreached(): string[] {
     return this.#textsOf([...this.#stakes.keys()].filter((id) => this.#stakes.get(id) === 'unreached'));
   }
@@ -159,7 +162,7 @@ export class SiteCoverage {
     return [...this.#classes.values()].filter((isTried) => !isTried).length;
   }
 
-  /** The sites that allow a fault, but have not had it. */
+  /** The call sites at which this kind of fault is possible, but has not been injected. */
   spared(effect: Effect): string[] {
     const isListedApart = (id: string): boolean => effect === 'lost' && this.#stakes.get(id) === 'unreached';
     return this.#textsOf(this.#uncovered(effect).filter((id) => !isListedApart(id)));

@@ -18,7 +18,7 @@ import { durabilityOf } from './syncs.js';
 
 type Trace = Pick<Recording, 'disks' | 'ledger' | 'readyMs'>;
 
-/** A promise for which a majority depends on one node. */
+/** A moment at which a record was acknowledged or read, while only one node of `majority` may have had it on disk. */
 interface Reliance {
   readonly atMs: number;
   /** When the node had the record on its disk. */
@@ -38,7 +38,10 @@ export interface SiteStake {
   readonly cuts: readonly Cut[];
 }
 
-/** The promises that depend on a node, in their order, each with the majority whose other nodes are furthest behind. */
+/**
+ * The moments at which a record was acknowledged or read while some majority had it on no disk but this node's, in order of time. Each
+ * comes with the majority whose other nodes stored the record last.
+ */
 function reliancesOn(node: number, { disks, ledger }: Trace, majorities: readonly number[][]): Reliance[] {
   const clocks = disks.map(durabilityOf);
   return [...ledger.entries]
@@ -55,7 +58,7 @@ function reliancesOn(node: number, { disks, ledger }: Trace, majorities: readonl
     .sort((a, b) => a.atMs - b.atMs);
 }
 
-/** When a later change made this one pointless; Infinity if none did. */
+/** The time at which a change's data stopped being needed, because it was overwritten, truncated or deleted; Infinity if it never was. */
 function supersededMs(
   { disk, data, entries, named, inodes, atMs }: Change,
   removedMs: ReadonlyMap<unknown, number>,
@@ -80,14 +83,17 @@ function removalsOf({ changes }: TracedDisk): Map<unknown, number> {
   return times;
 }
 
-/** The state that loses a change, in a way that ext4 can if there is one. The rest of the majority loses all that ext4 can. */
+/**
+ * Builds a crash state that loses the change `from`, if possible in a way that ext4 allows. The majority's other nodes lose everything
+ * that ext4 could lose.
+ */
 function cutOf(from: Change, { atMs: cutMs, majority }: Reliance, { disks }: Trace): Cut {
   const exposed = exposedOnExt4({ disks: disks.filter(({ node }) => majority.includes(node)) }, cutMs);
   const others = lossesOf(exposed.filter(({ disk }) => disk !== from.disk));
   const ways: Loss[][] = [[{ from }]];
   if (exposed.includes(from))
     ways.push(lossesOf(exposed.filter(({ disk, atMs }) => disk === from.disk && atMs >= from.atMs)));
-  // A file that has replaced another keeps its size, and holds zeros.
+  // The third way loses only the bytes: a file that has replaced another may keep its size, and hold zeros.
   if (from.data?.do === 'write') ways.push([{ from, range: [from.data.position, from.disk.sizeOf(from.inodes[0]!)] }]);
   const states = ways.map((losses) => ({ cutMs, losses: [...losses, ...others] }));
   return { state: states.find(isPossibleOnExt4) ?? states[0]!, majority };
@@ -116,7 +122,8 @@ export async function stakesOf(trace: Trace, majorities: readonly number[][], is
     const { change, site, exposures } = ofSite[0]!;
     if (exposures.length === 0)
       return { site, stake: ofSite.some(({ isReached }) => isReached) ? 'synced' : 'unreached', cuts: [] };
-    // At the first promise, no newer file can stand in for the lost one. At the last, the most depends on it.
+    // Cut at the first and the last exposure. At the first, no newer file can stand in for the lost one. At the last, the most records
+    // depend on it.
     const cuts = [...new Set([exposures[0]!, exposures.at(-1)!])].map((reliance) => cutOf(change, reliance, trace));
     return { site, stake: 'exposed', cuts: cuts.filter(({ state }) => !isExt4 || isPossibleOnExt4(state)) };
   });

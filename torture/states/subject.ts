@@ -37,7 +37,7 @@ export interface Scene {
   readonly hasRebooted?: boolean | undefined;
   /** The nodes that start, and accept a record, before the others do. In a recording, the others stay down. */
   readonly majority?: readonly number[] | undefined;
-  /** The node of that majority which is the first to campaign. */
+  /** The node of `majority` that is made to campaign first. */
   readonly favorite?: number | undefined;
   /** A node whose image is damaged, and which may refuse to work. */
   readonly damaged?: number;
@@ -51,7 +51,7 @@ export interface Script {
   readonly injection?: Injection | undefined;
   /** Each node's own holds, in place of `injection`. */
   readonly holds?: readonly (Injection | undefined)[];
-  /** A failover that takes the place of the load. */
+  /** The rounds of a failover, which are played in place of the ordinary load. */
   readonly schedule?: readonly Round[];
   /** How many records a broker is sent. With an injection into only some calls, they count from its first hit. */
   readonly records: number;

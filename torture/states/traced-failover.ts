@@ -70,12 +70,13 @@ export async function traceFailover(
       tracers.delete(id);
       const disk = await tracer.finish(disks[id - 1]!);
       whyIncomplete ??= disk.whyIncomplete;
-      // A call that the kill interrupted may have taken effect. The next start must find what the trace says, which is as valid a state.
+      // Rewrite the node's files from the trace. A call that the kill interrupted may have taken effect without being traced, and the next
+      // start must find what the trace says. The kill could have left that state just as well.
       if (whyIncomplete === undefined && disk.mapped.size === 0)
         writeImage(cluster.contexts[id - 1]!.node.data, disk.image());
     }
   };
-  // strace keeps running, since it takes part in stopping the other threads.
+  // Pauses all of a node's processes except strace, which must keep running for the program's threads to stop.
   const pause = async (id: number): Promise<void> => {
     const { pid, pids, isRunning } = cluster.node(id);
     for (const other of isRunning ? pids : []) if (other !== pid) signalProcess(other, 'SIGSTOP');

@@ -19,7 +19,10 @@ function byReason(label: string, faults: TargetReport['skipped']): string[] {
   });
 }
 
-/** The text of a run for the terminal. What a pass has not tried goes to a file in `out`, with the rest of its report. */
+/**
+ * The report's text for the terminal. If the run has passed, the list of what it did not try is only counted there, and the full report
+ * goes to a file in `out`.
+ */
 export function filedText(report: TargetReport, out: string): string {
   if (targetExitCode(report) !== 0 || !report.notTried?.length) return targetText(report);
   // The file is not in the run's folder, which may hold an earlier failure of the same seed.
@@ -38,7 +41,7 @@ export function filedText(report: TargetReport, out: string): string {
 export function targetText(report: TargetReport): string {
   const { setting, seed, replay, tookMs, acknowledged, lost, happened, skipped, folder, failure } = report;
   const { inconclusive = [], notTried = [], warnings = [], findings = [] } = report;
-  // The count is that of the reads under load, which says nothing about what a crash state has lost.
+  // `lost` counts only what the reads under load have missed. So "0 lost" is left out if a finding, such as a crash state, reports a loss.
   const isLossReported = [...findings.map(({ message }) => message), ...warnings].some((text) => /\blost\b/.test(text));
   const losses =
     lost === undefined || (lost === 0 && (isLossReported || failure?.kind === 'correctness'))

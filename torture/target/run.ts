@@ -53,7 +53,7 @@ export async function runTarget(
     }
   };
   const isSaved = await replacing(savedIn, async () => {
-    // Failovers find the most for their time. Their cluster needs no disks of its own.
+    // Failovers run first, since they find the most bugs for the time that they take. Their cluster needs no disks of its own.
     const light = {
       stages: [],
       faults: faults.filter(isFailover),
@@ -103,7 +103,7 @@ export async function runTarget(
   };
 }
 
-/** The failure's message. That of a failover comes wholly from the shortest schedule that fails like it. */
+/** The failure's message. For a failover, this replays ever shorter schedules, and takes the message of the shortest that fails alike. */
 async function shortestMessage(
   plan: TargetPlan,
   seed: number,
@@ -120,7 +120,7 @@ async function shortestMessage(
     again?.played !== undefined &&
     again.failure?.kind === failure!.kind &&
     again.names.some((name) => names.includes(name));
-  // Each attempt at a cluster that hangs would take the whole patience.
+  // Only anomalies and crashes are shrunk. With a cluster that hangs, each attempt would have to wait for the full time-out.
   const failed = failure!.kind === 'correctness' || failure!.kind === 'crash' ? played.rounds : [];
   await shrinkSchedule(
     failed.map(({ round }) => round),
@@ -128,7 +128,7 @@ async function shortestMessage(
       onProgress(`shrinking the schedule to ${schedule.length} rounds`);
       let again: TrialResult | undefined;
       await replacing(folder, async () => {
-        // A cluster that does not start this time must not take the place of the finding.
+        // Errors of a replay are ignored, so that a cluster that fails to start this time does not hide the original finding.
         again = await runLive(plan, seed, [{ ...strike, schedule }], folder, () => {}).catch(() => undefined);
         if (!failsAlike(again)) rmSync(folder, { recursive: true, force: true });
       });

@@ -137,7 +137,7 @@ export class Trial {
     return faults.length > 1 ? ['', 'faults', ...faults, ...steps] : steps;
   }
 
-  /** What happened to the first record whose send the first anomaly cites. */
+  /** The events of one record: the first whose send is among the history lines that show the first anomaly. */
   #recordEvents(): StoryEvent[] {
     if (this.#cited.length === 0) return [];
     const lines = readFileSync(this.#history.path, 'utf8').trimEnd().split('\n');
@@ -261,7 +261,10 @@ export class Trial {
     };
   }
 
-  /** A node that is slow to stop is killed. The history gets that kill, since the setting may permit it to lose records. */
+  /**
+   * Stops a node, and kills it if it is too slow. That kill is recorded in the history, since the setting may permit a kill to lose
+   * records.
+   */
   async #stop(id: number): Promise<void> {
     const cluster = this.#cluster;
     const deadlineMs = performance.now() + cluster.patienceMs;
@@ -273,7 +276,7 @@ export class Trial {
     this.#history.add({ op: 'fault', fault: 'kill', nodes: away, begin: Math.min(deadlineMs, performance.now()) });
     this.#striker.warnings.add(warning);
     this.#count('kills', 1);
-    // The fault counts each of its stops as a clean restart.
+    // The caller counts every stop as a clean restart, which this one was not.
     this.#count('clean restarts', -1);
   }
 

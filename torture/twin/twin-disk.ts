@@ -554,7 +554,9 @@ export class TwinDisk implements Disk {
     }
   }
 
-  /** Waits for a descriptor, as the real disk does: the change that is to be synced cannot be undone. */
+  /**
+   * Opens a path in order to sync it. Like the real disk, this waits if file descriptors have run out, since the change cannot be undone.
+   */
   async #openForSync(path: string): Promise<TwinFile | TwinDirectory> {
     for (;;) {
       try {

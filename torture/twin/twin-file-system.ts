@@ -10,9 +10,11 @@
 import type { FreeSpace, VolatileFile } from '../../src/disk/disk.js';
 import { type Choose, PAGE_BYTES, TwinFile } from './twin-file.js';
 
-/** XFS wants this much free space to create a file or directory, and sometimes to give one a new name. It seldom uses any. */
+/**
+ * XFS demands this much free space to create a file or directory, and sometimes to give one a new name, although it seldom uses any of it.
+ */
 const XFS_CREATION_BYTES = 192 * 1024;
-/** A directory with so few entries has room for another name in its inode. */
+/** On XFS, a directory with so few entries has room for another name in its inode, and needs no free space for it. */
 const XFS_FEW_ENTRIES = 4;
 
 export class TwinDirectory {
@@ -88,7 +90,7 @@ export class TwinFileSystem {
   #sequence = 0;
   /** The process that has the data directory open. */
   lockedBy: object | undefined;
-  /** Whose rules for a full disk apply. */
+  /** The real file system whose behaviour on a full disk is imitated. */
   type: 'ext4' | 'xfs' = 'ext4';
   totalBytes = 2 ** 40;
   /** Bytes used by files outside of the data directory. */
@@ -226,7 +228,8 @@ export class TwinFileSystem {
     left.totalBytes = this.totalBytes;
     left.foreignBytes = this.foreignBytes;
     if (this.foreignBytes > 0) {
-      // If the cut undoes a deletion, it also undoes the later writes of other programs into that space.
+      // A power cut that undoes a deletion brings its bytes back. Other programs' later writes into that space are undone too, or the disk
+      // would hold more than its size.
       const overdraftBytes = usedBytes(left.#root) - usedBytes(this.#root) - this.freeSpace().freeBytes;
       left.foreignBytes = Math.max(1, this.foreignBytes - Math.max(0, overdraftBytes));
     }

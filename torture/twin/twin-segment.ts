@@ -169,7 +169,7 @@ export class TwinSegment implements SegmentFile {
   async sync(): Promise<void> {
     if (this.#closed) throw new VarveError('CLOSED', `${this.path} is closed`);
     this.#refuseClosedDisk();
-    // Write-behind has written most of the pages, so their time is not counted.
+    // The sync is charged no time for writing pages, since the real store has written most of them in the background by now.
     await this.#sync(0, 0);
   }
 

@@ -17,7 +17,8 @@ export function twinWrite(
       file.writeZeros(position, position + count);
       return;
     }
-    // A write beyond the end zeroes the gap first, and XFS can store that with the size of a page's end.
+    // A write beyond the end of a file zeroes the gap first. On XFS, a power cut can keep those zeros and leave the file ending at a page
+    // boundary.
     for (const pageEnd of [pageOf(file.size) + PAGE_BYTES, pageOf(position)])
       if (count > 0 && pageEnd <= position) file.allocate(pageEnd);
     // An append that crosses a page grows its file in steps, so a power cut can leave a size in its middle.
@@ -36,7 +37,7 @@ export function twinWrite(
     }
     store(length);
   });
-  // This handler runs before those of the caller.
+  // An injected error leaves part of the write stored. This handler is attached first, so that happens before the caller sees the error.
   written.catch(() => {
     if (!hasBegun && !process.isDead) store(Math.floor(length * fileSystem.failedWriteShare));
   });

@@ -43,8 +43,8 @@ import { staticTopicId } from './topic-id.js';
 const ANSWER_TIMEOUT_MS = 5000;
 
 /**
- * Features that a client's command must not bring in while an older node is down. That node would return and enforce no ACLs or
- * quotas, misplace queues, or stop following the controller's log.
+ * A client's command that uses one of these features is refused unless every node supports it, including those that are down. An older
+ * node would return and enforce no ACLs or quotas, misplace queues, or stop following the controller's log.
  */
 const NEEDED_ON_ALL_NODES: readonly Feature[] = [
   'stored-access',
@@ -140,10 +140,15 @@ export class Controller {
     return answer as CommandReplyHeader[0];
   }
 
-  /** Resolves once the leader has answered this node, if the client still waits then. @throws VarveError as `submit` */
+  /**
+   * Checks that the controller's leader is reachable, and then that the client still waits for its change. This keeps a node that was cut
+   * off from making a change that the client has long given up.
+   * @throws VarveError as `submit`
+   */
   async confirm(origin: Origin): Promise<void> {
     refuseIfAbandoned(origin);
-    // The local state is not needed, and a node that lags or has a full disk may take long to apply it.
+    // Only a round trip to the leader is needed. Unlike a query, it does not wait for this node to apply the log, which may take long if
+    // it lags or has a full disk.
     await (this.#leads ? this.replica.readIndex() : this.#leader.ask(FrameType.ControllerIndex, [], ANSWER_TIMEOUT_MS));
     await requireAwaited(this.#parts.environment, origin);
   }
@@ -356,9 +361,9 @@ export class Controller {
   }
 
   /**
-   * The facts by which new partitions are placed. This does not wait for a node that is missing: self-healing spreads the partitions when
-   * it comes. It waits only in the moment in which the facts about a connected node are known to be out of date.
-   * @throws VarveError NOT_LEADER during that moment
+   * The nodes, and the broken links between them, by which new partitions are placed. A missing node is not waited for, since self-healing
+   * spreads the partitions when it comes.
+   * @throws VarveError NOT_LEADER, which callers retry, while the facts about a connected node are known to be out of date
    */
   #nodesToPlaceOn(): KnownNodes {
     const { areLinked, isJoining } = this.#parts;
@@ -373,7 +378,7 @@ export class Controller {
     if (unregistered !== undefined) throw starting(unregistered.id, 'is not registered with the controller');
     const joining = unlinked.flat().find(isJoining);
     if (joining !== undefined) throw starting(joining, 'has not reached all other nodes');
-    // Each of the last levels places better, and a small cluster has no choice anyway.
+    // Wait for a feature level that is about to begin, since it places partitions better. A small cluster has no choice of nodes anyway.
     const level = this.commonLevel;
     if (level > begunLevel && supports(level, 'few-neighbors') && known.all.length > DEFAULT_REPLICAS)
       throw new VarveError('NOT_LEADER', `the cluster is about to begin feature level ${level}: retry`);

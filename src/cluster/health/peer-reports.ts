@@ -15,7 +15,7 @@ import { type Finding, found } from '../finding.js';
 import { DataProgress, STUCK_CHECKS } from '../wire/data-progress.js';
 import type { PeerLink } from '../wire/peer-link.js';
 
-/** The checks for which a peer counts as joining: about three election timeouts. */
+/** For how many health checks a newly connected peer counts as joining. They take about three election timeouts. */
 const JOINING_CHECKS = 6;
 
 /** A field is missing before the first report, or if the sender's release lacks it. */
@@ -168,7 +168,7 @@ export class PeerReports {
     if (this.#hasNewLinks) this.#tell(() => ({ isStuck: false, isDue: false }));
   }
 
-  /** Sends the report to the peers for which it is due or has news. */
+  /** Sends this node's health report to each peer that is due for one, or that has not been told its present content. */
   #tell(check: (link: PeerLink, peer: Peer) => { readonly isStuck: boolean; readonly isDue: boolean }): void {
     this.#hasNewLinks = false;
     const hears = this.where();

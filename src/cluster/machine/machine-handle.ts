@@ -61,7 +61,8 @@ export class MachineHandle<Machine extends AnyStateMachine = AnyStateMachine> {
   }
 
   /**
-   * Like `submit`, for a client's administrative change: concurrency/change-origin.ts. It is sent alone, and only while the client waits.
+   * Like `submit`, for a client's administrative change (see concurrency/change-origin.ts). The command is sent in a batch of its own, and
+   * only while the client still waits for it.
    * @throws VarveError CHANGE_FAILED if the client has gone, or has made a later change; otherwise as `submit`
    * @internal
    */
@@ -84,8 +85,8 @@ export class MachineHandle<Machine extends AnyStateMachine = AnyStateMachine> {
   }
 
   /**
-   * Resolves once the leader has answered this node, if the client still waits then. Call it right before a client's change goes into a
-   * session, which cannot take a command back.
+   * Checks that the leader is reachable, and then that the client still waits for its change. Call it right before submitting that change
+   * to a session, since a session cannot take a command back.
    * @throws VarveError CHANGE_FAILED if the client has gone; TIMEOUT
    * @internal
    */

@@ -114,7 +114,7 @@ export class MachineRoute implements BatchTarget {
     return supports(this.#options.plane.controller.state.begunLevel, 'change-identities') ? origin.changeId : undefined;
   }
 
-  /** One attempt at `MachineHandle.confirm`. The read takes the connection that the change will take. */
+  /** One attempt at `MachineHandle.confirm`. It asks the leader for an offset, which tests the connection that the change will use. */
   async confirm(origin: Origin): Promise<void> {
     refuseIfAbandoned(origin);
     await this.#forwarded.offsetFor('end');
@@ -133,7 +133,7 @@ export class MachineRoute implements BatchTarget {
 
   /** Like `retry`, for any attempt. */
   repeat<T>(codes: ReadonlySet<string>, attempt: () => Promise<T>, timeoutMs = TIMEOUT_MS): Promise<T> {
-    // A session has no time limit, and waits until its node stops.
+    // If this node's disk has failed, retrying is useless. Only a session's calls, which have no time limit, go on until the node stops.
     const when = ({ code }: VarveError): boolean =>
       codes.has(code) && (this.diskFailure === undefined || timeoutMs === Number.POSITIVE_INFINITY);
     const timedOut = (cause: VarveError): VarveError =>
@@ -150,7 +150,9 @@ export class MachineRoute implements BatchTarget {
     return stopped?.code === 'DISK_FAILED' ? stopped : undefined;
   }
 
-  /** Throws the error, or the disk's failure if that is why there is no leader. */
+  /**
+   * Rethrows an error. NOT_LEADER is replaced by the failure of this node's disk, if there is one, since that is why no leader is known.
+   */
   readonly blameDisk = (error: VarveError): never => {
     throw (error.code === 'NOT_LEADER' && this.diskFailure) || error;
   };

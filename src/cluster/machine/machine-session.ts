@@ -114,7 +114,11 @@ export class MachineSession<Machine extends AnyStateMachine = AnyStateMachine> {
     }) as Promise<ReturnType<NonNullable<Machine['answer']>>>;
   }
 
-  /** Calls `submit`, whose command can then be withdrawn. The answer may be the substitute's. @internal */
+  /**
+   * Calls `submit`, and attaches `withdrawal` to the command that it submits. A retry may then send the withdrawal's substitute command
+   * instead, and return its answer.
+   * @internal
+   */
   withdrawable<T>(withdrawal: Withdrawal, submit: () => T): T {
     return this.#batcher.withdrawable(withdrawal, submit);
   }

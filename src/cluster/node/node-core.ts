@@ -3,7 +3,7 @@
  * broken invariant it closes every connection, and `stopped` resolves with the error.
  */
 
-// Turns on the decoder's addon: machine/values.ts.
+// Importing msgpackr enables its native addon, which speeds up the decoder in machine/values.ts.
 import 'msgpackr';
 import { nodesOnDisk, nodesOnHost } from '../../controller/colocation.js';
 import type { DiskLocation } from '../../disk/disk-location.js';
@@ -77,7 +77,7 @@ import { serveRemedy } from './remedies.js';
 import { Replication } from './replication.js';
 import { inOrder, statusPage } from './status-page.js';
 
-/** The public API over this core, which imports this file. State machines get the same object. */
+/** The public `Node` class. It is not imported, since it imports this file. State machines get the same object. */
 type Node = MachineContext['node'];
 
 const CLIENT_IDLE_MS = 10 * 60_000;
@@ -173,7 +173,7 @@ export class NodeCore {
     });
   }
 
-  /** Opens the data directory. The result builds the core for its node, which must call `start` next. */
+  /** Opens the data directory. @returns a function that builds the core for a `Node`, after which `start` must be called */
   static async open(
     options: NodeOptions,
     given: ResolvedNodeOptions,
@@ -371,7 +371,7 @@ export class NodeCore {
     this.replication.peers.bringLinks();
   }
 
-  /** Takes this node's part of the memory and the disk that it shares with other nodes. */
+  /** Limits this node to its share of the memory and the disk, if other nodes run on the same host or disk. */
   #shareHost(): void {
     const { nodes } = this.plane.controller.state;
     this.store.storesOnDisk = nodesOnDisk(nodes, this.options.nodeId).length;

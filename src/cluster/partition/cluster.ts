@@ -135,8 +135,8 @@ export class Cluster {
   }
 
   /**
-   * Like `sync`, at the arrival of a client's request to change these topics.
-   * @returns a function that throws CHANGE_FAILED for a topic that has been replaced since this call @internal
+   * Like `sync`, for a client's request to change these topics. Call it as soon as the request arrives.
+   * @returns a function that throws CHANGE_FAILED for a topic that was deleted and created again since this call @internal
    */
   async syncFor(names: readonly string[], options: RetryOptions = {}): Promise<(name: string) => void> {
     const idOf = (name: string): string | undefined => this.#plane.topics.get(name)?.topicId;
@@ -229,7 +229,10 @@ export class Cluster {
     return this.#plane.controller.state.begunLevel;
   }
 
-  /** `begunLevel`, or more if all nodes have announced it since. A new cluster has its final one from the start. @internal */
+  /**
+   * Like `begunLevel`, but higher as soon as all nodes have announced a higher level. So a new cluster has its final level at once.
+   * @internal
+   */
   get commonLevel(): number {
     return this.#plane.controller.commonLevel;
   }
@@ -475,7 +478,8 @@ export class Cluster {
 
   async #idOf(name: string, options: RetryOptions): Promise<string> {
     const refuseReplaced = await this.syncFor([name], options);
-    // The node's own program means the topic that has the name once the node has caught up.
+    // Only a client's request is refused if the topic was replaced meanwhile. A call in this process means whichever topic has the name
+    // now.
     if (options.origin !== undefined) refuseReplaced(name);
     const topic = this.#plane.topics.get(name);
     if (topic === undefined) throw unknownTopic(name);
@@ -490,11 +494,13 @@ export class Cluster {
     await this.whenOpened(command);
   }
 
-  /** Retries a command under one identity: the client's, or else this node's. */
+  /**
+   * Submits a command to the controller. All retries carry one identity, the client's or else this node's, so it is applied at most once.
+   */
   #change(command: ControllerCommand, options: RetryOptions): Promise<unknown> {
     checkOptionNames(options, RETRY_OPTIONS);
     const { origin } = options;
-    // The signal also ends the wait for room in the window.
+    // The abort signal must also end the call while it is queued behind too many other changes (`CHANGE_WINDOW`).
     return unlessAborted(options, () =>
       this.#changes.run((idAt) => {
         const changeId = origin?.changeId ?? idAt(Math.floor(this.#environment.now()));

@@ -81,7 +81,10 @@ export class Forwarder {
     if (this.isBlocked(node)) await new Promise<void>((resolve) => this.#routes.get(node)!.blocked.push(resolve));
   }
 
-  /** Ties a node's incoming connection to its control connection. Call it once the connection is served. */
+  /**
+   * Registers a node's incoming forwarding connection, so that it is closed when the control connection to that node goes down. Call it
+   * after the connection's handlers are set.
+   */
   accept(node: NodeId, connection: Connection): void {
     if (!this.#host.links.get(node)?.isUp('control')) return;
     const { onClose } = connection;

@@ -33,8 +33,8 @@ export class LogWrites {
   }
 
   /**
-   * Stores a leader's batches, or this leader's own control batches.
-   * @param lostFrom for an own batch that follows an accepted loss: the end of the kept log
+   * Stores the batches that a leader has sent, or the control batches that this replica writes as the leader.
+   * @param lostFrom where the surviving records end, if this control batch follows an accepted loss of records
    * @throws VarveError as the log does, except for a refused append, which counts as a lost message
    */
   store(write: LogWrite, lostFrom?: number): void {
@@ -67,7 +67,7 @@ export class LogWrites {
     }
   }
 
-  /** For the node's log: the offsets that a cut at `from` discards, and the leader on whose word that happens. */
+  /** The details of a log event about a truncation at `from`: the offsets that it discards, and the leader that has demanded it. */
   describeCut(from = this.#replica.log.start): Readonly<Record<string, number>> {
     const { end, lastEpoch, highWatermark } = this.#replica.log;
     const { leader, term } = this.#parts.core.current();
@@ -97,7 +97,8 @@ export class LogWrites {
     lostFrom: number | undefined,
   ): void {
     const { log, policy } = this.#replica;
-    // An earlier step or attempt of the same recovery may have left the gap already.
+    // After an accepted loss, the lost records' offsets are skipped, unless an earlier step or attempt of this recovery has done so
+    // already.
     const needsGap = lostFrom !== undefined && log.end < lostFrom + LOSS_GAP && policy.skipsLostOffsets();
     log.appendControl(kind, value, epoch, policy.hidesControlBatches(), undefined, needsGap);
   }

@@ -23,7 +23,10 @@ export class Quiescence {
     return this.#core.current().quietFollowers(isAbsent);
   }
 
-  /** The commit of a control batch is not deferred, since followers act on it: a deletion frees their disks. */
+  /**
+   * The followers, if they lack only the news of the latest commit, which may be put off; otherwise undefined. The commit of a control
+   * batch is never put off, since followers act on it: a deletion frees their disks.
+   */
   untoldFollowers(): readonly Member[] | undefined {
     return this.#core.current().untoldFollowers(this.#log.controlEnd);
   }

@@ -88,7 +88,10 @@ export class ReplicaRecovery {
     if (!this.hasLostTerms) this.#restartWith({ ...this.#replica.log.hardState, forgot: UNKNOWN_TERM });
   }
 
-  /** Takes the term of a leader that a majority without this replica has confirmed. Its own vote in that term may be lost, so it counts as given. */
+  /**
+   * Ends the state of `hasLostTerms` by taking the term of a leader that a majority without this replica has confirmed. This replica may
+   * have voted in that term and forgotten it, so it records a vote and cannot give a second one.
+   */
   regainTerm(term: number, leader: NodeId): void {
     if (!this.hasLostTerms || this.#replica.stopped !== undefined) return;
     const own = this.#replica.log.hardState;
@@ -136,8 +139,8 @@ export class ReplicaRecovery {
   }
 
   /**
-   * The offset from which the election that this replica has just won gives up records. A survivor leaves its gap in the provisional
-   * term, so that every receiver has it before anything commits.
+   * The offset from which records are lost by the election that this replica has just won; undefined if none are. A replica that leads a
+   * recovery skips the lost offsets in its provisional term, so that every new replica has the gap before anything commits.
    */
   lossOfElection({ unclean }: Ready): number | undefined {
     if (this.#parts.core.current().term === this.#provisionalTerm) return this.#replica.policy.keptEnd();

@@ -4,7 +4,7 @@ import { VarveError } from '../../errors/errors.js';
 import type { Connection } from '../../rpc/connection.js';
 import type { Environment } from '../../system/environment.js';
 
-/** An identity that lists a whole window of failed changes fits. */
+/** The size limit of a change's identity. It is enough for one that lists `CHANGE_WINDOW` failed changes. */
 const MAX_IDENTITY_BYTES = 32 * 1024;
 
 /**

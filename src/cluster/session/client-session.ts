@@ -457,7 +457,8 @@ export class ClientSession {
     if (memory.alarm !== undefined && positions.isLeading && !positions.machine.has(name))
       throw new VarveError('OVERLOADED', `a new group cannot start: ${memory.alarm}`);
     const commit = { name, owner, sequence, changes: kept };
-    // A consumer's commit has no body. Its generation and sequence number order it.
+    // Only an administrative commit has an identity, in the frame's body. A consumer's commits are ordered by generation and sequence
+    // number.
     const origin = frame.body.length === 0 ? undefined : this.#originOf(frame);
     const given = kept.length === 0 ? [] : await this.#changePositions(commit, origin);
     const answerTo = new Map(kept.map((change, i) => [change, given[i]!]));
@@ -543,7 +544,8 @@ export class ClientSession {
   async #deleteRecords(frame: Frame): Promise<void> {
     const [topic, index, beforeOffset, topicId] = deleteRecordsHeader(frame.header);
     const partition = this.#partition('admin', topic, index, topicId);
-    // The identity is not needed: the request names the topic's id, and the log start only moves forward.
+    // A repeated deletion is harmless, so its identity is not stored: the request names the topic's id, and the log start only moves
+    // forward.
     if (this.#host.forwardingNode === 0) await requireAwaited(this.#host.environment, this.#originOf(frame));
     const logStart = await partition.deleteBefore(beforeOffset);
     this.#reply(frame, FrameType.DeleteRecordsReply, [logStart] satisfies DeleteRecordsReplyHeader);

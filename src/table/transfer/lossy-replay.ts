@@ -180,7 +180,10 @@ export class LossyReplay {
     this.#written.clear();
   }
 
-  /** Even `expectedLast` proves no number, since a rival in the gap may have won. The records' keys are unknown, so their prefix is reported. */
+  /**
+   * Treats an append after a gap in the log as lost. Even `expectedLast` does not prove its records' numbers, since another append in the
+   * gap may have taken them. The records' keys are thus unknown, so the stream's key prefix is reported instead.
+   */
   #loseAppend([, operations, , set, , appends]: AppendCall): void {
     this.#loseWrite();
     for (const [key] of operations) this.doubts.set(keyOf(key), 'uncertain');
@@ -188,7 +191,10 @@ export class LossyReplay {
       if (values.length > 0) this.doubts.set(baseOf(keyOf(set), stream), 'missing');
   }
 
-  /** A lost write may have deleted a stream, whose records must not mix with its successor's. @returns false if the key is the predecessor's */
+  /**
+   * Keeps the records of two streams with one name from mixing, if the deletion of the older one was lost: only the newer stream stays.
+   * @returns false if the key belongs to the older stream
+   */
   #keepNewerStream(key: Buffer, revision: number): boolean {
     const copied = findStreamKey(key);
     if (copied === undefined) return true;
