@@ -19,6 +19,7 @@ import { Faults, openFailing } from '../log/failing-disk.js';
 import { withFreeBytes } from '../log/free-bytes.js';
 import { openStore } from './small-store.js';
 import { requireAddon } from '../requirements.js';
+import { keepPreallocation } from './kept-preallocation.js';
 
 // A journal without space for its next file waits. Regression: closing waited for that journal for ever, so a node hung on
 // SIGTERM.
@@ -40,6 +41,7 @@ describe('close on a full disk', () => {
   }
 
   test.skipIf(noSmallDisk)('a store closes while its journal waits for space, and reports what was lost', async () => {
+    keepPreallocation();
     const path = await smallDisk(DISK_BYTES);
     const store = await openStore(path, OPTIONS);
     const log = await store.openLog('t', 0);
@@ -68,6 +70,7 @@ describe('close on a full disk', () => {
   });
 
   test.skipIf(noSmallDisk)('a node stops while its journal waits for space', async () => {
+    keepPreallocation();
     const dataDirectory = join(await smallDisk(DISK_BYTES), 'node');
     const cluster = await TestCluster.start(1, { dataDirectory, store: JOURNAL });
     const client = await cluster.client(await cluster.leader());

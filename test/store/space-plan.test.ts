@@ -7,6 +7,7 @@ import { IdleClock } from '../../torture/images/idle-clock.js';
 import { leave, noSmallDisk, smallDisk } from '../disk/small-disk.js';
 import { crashImage, temporaryDirectory } from '../log/crash-image.js';
 import { requireAddon } from '../requirements.js';
+import { keepPreallocation } from './kept-preallocation.js';
 
 const KIB = 1024;
 const MIB = 1024 * KIB;
@@ -147,6 +148,7 @@ describe.each(['native', 'portable'])('on the %s backend', (disk) => {
   );
 
   test.skipIf(noSmallDisk)('a store without a reserve keeps its spare journal files on a full disk', async () => {
+    keepPreallocation();
     const root = await smallDisk(256 * MIB);
     const { path, store, write } = await open({ journalFileBytes: MIB, reserveBytes: 0 }, join(root, 'store'));
     await write(8 * MIB);
