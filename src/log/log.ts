@@ -383,6 +383,8 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
   dateByRecords?(retentionMs: number): Promise<void>;
   /** Rolls the active segment if all its records are older than `retentionMs`, and it has been in use for `minAgeMs`. @internal */
   rollIfOlder?(retentionMs: number, minAgeMs: number): void;
+  /** Whether `viewsFrom` verifies the batches that it returns from this offset, so that their reader need not. @internal */
+  verifiesFrom?(offset: number): boolean;
   /** Changes a replicated log's options in place, except those that need a reopen (see `liveOptions`). @internal */
   reconfigure(options: LogOptions): void;
   /** Returns whether compaction may remove transaction markers, which requires that every replica can detect a missed one. @internal */

@@ -53,8 +53,10 @@ export function scanStep(
   visit: RecordVisitor,
   isOver?: () => boolean,
 ): number {
+  // This is asked before the read, since a batch that is too new to be verified during the read may be old enough after it.
+  const isVerifiedByLog = log.verifiesFrom?.(offset) ?? false;
   const { views, nextOffset } = log.viewsFrom(offset, maxBytes);
-  checkBatches(log, offset, views);
+  if (!isVerifiedByLog) checkBatches(log, offset, views);
   for (const view of views) {
     for (let at = 0; at < view.length; at += batchSizeAt(view, at)) {
       const baseOffset = baseOffsetAt(view, at);

@@ -6,7 +6,7 @@ import { VarveError } from '../errors/errors.js';
 import type { Log } from '../log/log.js';
 
 /** The read-only interface to a log's committed records. */
-export type CommittedLog = Pick<Log, 'start' | 'highWatermark' | 'viewsFrom' | 'warm' | 'suspect'>;
+export type CommittedLog = Pick<Log, 'start' | 'highWatermark' | 'viewsFrom' | 'verifiesFrom' | 'warm' | 'suspect'>;
 
 export interface MachineLog {
   /** The topic and partition, for error messages. */

@@ -524,6 +524,10 @@ export class PartitionLog implements OwnLog, CommitTarget {
     return this.#reader.viewsFrom(offset, maxBytes, limit);
   }
 
+  verifiesFrom(offset: number): boolean {
+    return this.#readCheck !== undefined && !this.#readCheck.isFresh(offset);
+  }
+
   warm(offset: number, maxBytes: number, isUrgent?: boolean): Promise<void> | undefined {
     this.checkOpen();
     return this.#reader.warm(offset, maxBytes, 'end', isUrgent);

@@ -53,7 +53,7 @@ export class ReadCheck {
   keepIntact(offset: number): void {
     const locator = this.#locator;
     const { from, to } = locator;
-    if (from === to || this.#isFresh(offset)) return;
+    if (from === to || this.isFresh(offset)) return;
     const { list } = this.#log.segments;
     // For an older batch this returns −1, which accepts any base offset: the locator has already checked it.
     let next = locator.recentBaseOf(offset);
@@ -74,7 +74,8 @@ export class ReadCheck {
     }
   }
 
-  #isFresh(offset: number): boolean {
+  /** Whether the batches from this offset on were appended so recently that they are read unchecked. */
+  isFresh(offset: number): boolean {
     const oldestMs = this.#log.host.environment.monotonic() - FRESH_MS;
     if (this.#olderMs > oldestMs) return offset >= this.#olderOffset;
     return this.#newerMs > oldestMs && offset >= this.#newerOffset;

@@ -3,6 +3,7 @@ import { closeSync, openSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { addon } from '../../../src/disk/addon.js';
+import { scanStep } from '../../../src/machine/committed-records.js';
 import { BatchBuilder, openStore } from '../../../src/main.js';
 import { Segment } from '../../../src/segment/segment.js';
 import { requireAddon } from '../../requirements.js';
@@ -96,4 +97,32 @@ test.for([
   const bytes = sum(sizes.slice(from, to));
   expect(log.viewsFrom(from, bytes, 'end').nextOffset).toBe(to);
   expect(sum(scans.mock.calls.map(([, start, limit]) => limit - start))).toBe(bytes);
+});
+
+test.each([
+  { age: 'old', isVerifiedByLog: true },
+  { age: 'new', isVerifiedByLog: false },
+])('a state machine refuses a corrupted batch that is $age', async ({ age, isVerifiedByLog }) => {
+  const { log, sizes, file } = await oldLog();
+  vi.spyOn(performance, 'now').mockReturnValue(performance.now());
+  onTestFinished(() => vi.restoreAllMocks());
+  const builder = new BatchBuilder();
+  builder.append(0, null, Buffer.alloc(1000));
+  const batch = builder.finish();
+  log.appendProduced(batch, 0, batch.length, 9);
+  await log.flush();
+  const { active } = log.segments.list;
+  const [offset, path, position] =
+    age === 'old' ? [0, file, 500] : [sizes.length, join(file, '../..', active.path), active.length - 500];
+  const descriptor = openSync(path, 'r+');
+  writeSync(descriptor, Buffer.of(1), 0, 1, position);
+  closeSync(descriptor);
+
+  expect(log.verifiesFrom(offset)).toBe(isVerifiedByLog);
+  const committed = {
+    viewsFrom: (from, maxBytes) => log.viewsFrom(from, maxBytes, 'end'),
+    verifiesFrom: (from) => log.verifiesFrom(from),
+    suspect: (from) => log.suspect(from),
+  };
+  expect(() => scanStep(committed, offset, 1, () => {})).toThrow(expect.objectContaining({ code: 'CORRUPT_LOG' }));
 });
