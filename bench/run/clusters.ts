@@ -11,6 +11,8 @@ import type { Measure } from '../round/steady-loads.js';
 import type { RunState } from './state.js';
 
 const FIRST_LOAD_SLICE_SECONDS = 0.25;
+/** A baseline reaches its full rate within this time. A cold one would flatter Varve, and add noise to `compare`. */
+const FLOOR_FIRST_LOAD_SECONDS = 1.5;
 
 export class Clusters {
   readonly #run: RunState;
@@ -72,7 +74,8 @@ export class Clusters {
     // Warm up at full speed, even if the plan has a rate.
     const { ratePerSecond: _, ...plan } = { ...run.plan, seconds: Math.min(seconds, FIRST_LOAD_SLICE_SECONDS) };
     run.progress.say(`warming up for ${seconds.toFixed(1)} s`);
-    for (const floor of floors) await measureFloor(floor, plan, run.nextSource(cells[0]!.recordBytes));
+    const floorPlan = { ...plan, seconds: Math.min(seconds, FLOOR_FIRST_LOAD_SECONDS) };
+    for (const floor of floors) await measureFloor(floor, floorPlan, run.nextSource(cells[0]!.recordBytes));
     // Warm up every setting: the first use of a new code path would deoptimize the others.
     // Kafka's producer also learns each codec's ratio here, so none of its settings may be left out.
     const least = remoteOf(plan) === 'kafka' ? cells.length : 0;
