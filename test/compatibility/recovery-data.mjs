@@ -1,5 +1,5 @@
 /**
- * The fixtures in which 0.4.0 was killed in the middle of a recovery. The partition was on nodes 1 and 2, node 2 was stopped, and
+ * The fixtures in which a release was killed in the middle of a recovery. The partition was on nodes 1 and 2, node 2 was stopped, and
  * self-healing continued from node 1 towards node 3. See cluster-data.mjs for `varve`.
  */
 import assert from 'node:assert/strict';
@@ -49,7 +49,7 @@ export async function interruptRecovery(cluster, stage) {
   await nodes.get(2).close();
   if (stage === 'fenced') {
     await new Promise((resolve) => {
-      survivor.takeOver = () => new Promise(() => resolve());
+      survivor.recovery.takeOver = () => new Promise(() => resolve());
     });
     return { onBoth, onSurvivor: [] };
   }

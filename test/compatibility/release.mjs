@@ -1,4 +1,4 @@
-/** The releases that later versions must stay compatible with. The last one can be built from git history. */
+/** The releases that later versions must stay compatible with. Each can be built from git history. */
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
@@ -6,9 +6,9 @@ import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { gunzipSync } from 'node:zlib';
 
-export const RELEASE = 'bd36b829';
+export const RELEASE = 'fcf866be';
 /** The releases whose names, embedded stores and clusters are among the fixtures. */
-export const RELEASES = ['606fd5a', 'adf4a5a2', 'bd50aefe', 'cf3264a6', 'ff6b3ee6', RELEASE];
+export const RELEASES = ['606fd5a', 'adf4a5a2', 'bd50aefe', 'cf3264a6', 'ff6b3ee6', 'bd36b829', RELEASE];
 export const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 export const FIXTURES = join(ROOT, 'test/compatibility/fixtures');
 
@@ -19,11 +19,11 @@ export function unpackFixture(release, name, folder) {
   return JSON.parse(readFileSync(join(folder, 'expected.json'), 'utf8'));
 }
 
-/** Returns a built checkout of the release: `VARVE_RELEASE` if it is set, otherwise one that is built once and cached. */
-export function buildRelease() {
-  if (process.env.VARVE_RELEASE) return resolve(process.env.VARVE_RELEASE);
+/** Returns a checkout of a release, which is built once and cached. `VARVE_RELEASE` may name a built one of the last release. */
+export function buildRelease(commit = RELEASE) {
+  if (commit === RELEASE && process.env.VARVE_RELEASE) return resolve(process.env.VARVE_RELEASE);
   // Not in node_modules, where tsc cannot name the types of the release's own dependencies.
-  const folder = join(ROOT, 'out', `varve-${RELEASE}`);
+  const folder = join(ROOT, 'out', `varve-${commit}`);
   const built = join(folder, '.built');
   if (existsSync(built)) return folder;
   rmSync(folder, { recursive: true, force: true });
@@ -31,11 +31,9 @@ export function buildRelease() {
   const run = (command, ...args) =>
     execFileSync(command, args, { cwd: folder, stdio: ['ignore', 'ignore', 'inherit'] });
   try {
-    run('git', '-C', ROOT, 'archive', '--output', join(folder, 'source.tar'), RELEASE);
+    run('git', '-C', ROOT, 'archive', '--output', join(folder, 'source.tar'), commit);
   } catch (cause) {
-    throw new Error(`commit ${RELEASE} not found: fetch the history, or set VARVE_RELEASE to a built checkout`, {
-      cause,
-    });
+    throw new Error(`commit ${commit} not found: fetch the history`, { cause });
   }
   run('tar', '-xf', 'source.tar');
   // The release packs its tarball from the files that git lists. Inside this clone's ignored folder, that would be none.

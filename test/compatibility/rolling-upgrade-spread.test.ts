@@ -1,4 +1,4 @@
-// The release grows a topic while hosts are still coming, which crowds it. Opt-in, as rolling-upgrade.test.ts.
+// Release 0.5.0 grows a topic while hosts are still coming, which crowds it. Opt-in, as rolling-upgrade.test.ts.
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
@@ -12,11 +12,11 @@ const PARTITIONS = 6;
 /** The host of each node, in the order in which they join. */
 const HOSTS = ['a', 'a', 'b', 'b', 'c'];
 
-test('partitions that the release has crowded are spread after a rolling upgrade', {
+test('partitions that 0.5.0 has crowded are spread after a rolling upgrade', {
   ...onRequest('UPGRADE'),
   timeout: 900_000,
 }, async () => {
-  const [release, folder] = [buildRelease(), temporaryDirectory()];
+  const [release, folder] = [buildRelease('bd36b829'), temporaryDirectory()];
   const ports = await freePorts(HOSTS.length);
   const running = new Map();
   onTestFinished(() => running.forEach((child) => void child.kill('SIGKILL')));

@@ -59,7 +59,8 @@ test.each([
   ['cf3264a6', 'killed', 7, FEATURE_LEVEL],
   ['ff6b3ee6', 'killed', 8, FEATURE_LEVEL],
   ['bd36b829', 'killed', 9, FEATURE_LEVEL],
-  ...sized([], ['bd50aefe', 'cf3264a6', 'ff6b3ee6', 'bd36b829']).map((release) => [
+  ['fcf866be', 'killed', 10, FEATURE_LEVEL],
+  ...sized([], ['bd50aefe', 'cf3264a6', 'ff6b3ee6', 'bd36b829', 'fcf866be']).map((release) => [
     release,
     'clean',
     FEATURE_LEVEL,

@@ -54,6 +54,7 @@ test.each([
   ['fenced', 'the partner returns', {}],
   ['refilling', 'the partner returns', {}],
   ['refilling', 'the partner returns to an attempt of 0.5.0', { release: 'bd36b829' }],
+  ['refilling', 'the partner returns to an attempt of 0.6.0', { release: 'fcf866be' }],
   ...sized(
     [],
     [
@@ -61,6 +62,7 @@ test.each([
       ['refilling', 'the partner has lost its disk', { emptied: PARTNER }],
       ['refilling', 'the partner stays away', { absent: PARTNER }],
       ['fenced', 'the partner returns to an attempt of 0.5.0', { release: 'bd36b829' }],
+      ['fenced', 'the partner returns to an attempt of 0.6.0', { release: 'fcf866be' }],
       ['refilling', 'the partner stays away from an attempt of 0.5.0', { release: 'bd36b829', absent: PARTNER }],
     ],
   ),
