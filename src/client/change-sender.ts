@@ -1,6 +1,6 @@
 /**
- * Sends a client's administrative changes, each under one identity in all its attempts (concurrency/change-origin.ts). The identity is
- * JSON in the frame's body, and a node below feature level 11 gets none.
+ * Sends a client's administrative changes. All attempts at one change carry the same `ChangeId` (concurrency/change-origin.ts), as JSON in
+ * the frame's body. The id is not sent to a node below feature level 11.
  */
 import { ChangeNumbers } from '../concurrency/change-numbers.js';
 import { supports } from '../conventions/features.js';

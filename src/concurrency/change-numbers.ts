@@ -1,4 +1,7 @@
-/** Numbers the administrative changes of one caller: a client, or a node that acts for clients without an identity. */
+/**
+ * Assigns sequence numbers to the administrative changes of one caller, for their `ChangeId`s. A caller is one of Varve's own clients, or a
+ * node that acts for clients that send no `ChangeId`.
+ */
 import type { Environment } from '../system/environment.js';
 import { CHANGE_WINDOW, type ChangeId } from './change-origin.js';
 

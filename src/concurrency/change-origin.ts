@@ -1,11 +1,12 @@
 /**
- * Who has asked for an administrative change. A request can wait for long: in the socket of a frozen node, or in the retries of a node
- * that is cut off. Meanwhile its caller gives up, repeats it elsewhere, and goes on. Two rules keep it from undoing what followed:
+ * Identifies the client behind an administrative change. A request can be delayed for a long time: in the socket of a frozen node, or in
+ * the retries of a node that is cut off. Meanwhile its caller times out, repeats the request on another node, and makes further changes.
+ * Two rules keep the delayed request from undoing those:
  *
- *   1. A node hands a change to a log only while its client is connected. It checks that last, after the log's leader has answered a
- *      read, and again before each retry. This needs no clock, and serves every protocol.
- *   2. Varve's own clients, and a node that retries, send a `ChangeId`. The replicated state then refuses the copies that have
- *      already left a node: see machine/caller-table.ts.
+ *   1. A node proposes a change to a log only while the client is connected. It checks the connection as its last step, after the log's
+ *      leader has answered a read, and again before each retry. This rule needs no clock, and works for every protocol.
+ *   2. Varve's own clients, and a node that retries, send a `ChangeId`. The replicated state can then recognize stale attempts that a node
+ *      has already sent on, and does not apply them: see machine/caller-table.ts.
  */
 import { VarveError } from '../errors/errors.js';
 import { type Environment, turn } from '../system/environment.js';

@@ -1,7 +1,8 @@
 /**
- * Tells a client that has given up from one that sends and closes at once, as AMQP and MQTT allow. Both have left when their request is
- * handled. The second is served; the first may have gone on elsewhere, so its request is dropped (concurrency/change-origin.ts).
- * A client can have given up only if this node has held its request up.
+ * Distinguishes a client that has timed out from one that sends a request and disconnects at once, as AMQP and MQTT allow. Both are gone by
+ * the time that the request is handled. A client can have timed out only if this node has delayed ("held up") its request. Such a client
+ * may have made further changes on another node, so its request is dropped (concurrency/change-origin.ts). The other client's request is
+ * served.
  */
 import { type Origin, whenSocketsRead } from '../concurrency/change-origin.js';
 import type { Environment } from '../main.js';

@@ -1,16 +1,16 @@
 /**
- * What a machine remembers of the callers of administrative changes (concurrency/change-origin.ts). It is part of the replicated state,
- * beside the sessions, and decides about each copy of a change:
+ * Deduplicates administrative changes by their `ChangeId` (concurrency/change-origin.ts). The table of callers is part of a state machine's
+ * replicated state, beside the sessions. It decides what happens to each attempt at a change that reaches the log:
  *
- *   the copy                                                     what happens
- *   was applied before                                           it gets the first answer again
- *   was given up before its caller began a change seen here      it is refused
- *   began no later than a change of a caller that is forgotten   it is refused, since it may be either of the above
- *   began more than a day before its entry                       the same, since callers are forgotten after a day
- *   any other                                                    it is applied
+ *   the change                                                     the attempt
+ *   was applied before                                             gets the first answer again
+ *   was given up before its caller began one that is applied here  is refused
+ *   began no later than a change of a caller that was evicted      is refused, since either case above may apply
+ *   began more than a day before the timestamp of its log entry    is refused likewise, since callers are forgotten after a day
+ *   is any other                                                   is applied
  *
- * A session would not do (session-table.ts). It is opened on one machine and allows no gap, but a client does not know which machine
- * its change will reach, and goes on after a change that never arrived.
+ * A session (session-table.ts) cannot do this job. It belongs to one state machine and allows no gap in its sequence numbers. But a client
+ * does not know which state machine its change will reach, and continues after a change that never arrived.
  */
 import type { ChangeId } from '../concurrency/change-origin.js';
 import { type ErrorCode, invariant, VarveError } from '../errors/errors.js';

@@ -1,6 +1,6 @@
 /**
- * Lets a session stop sending a command whose client has gone. The session cannot leave out a numbered request, so it sends a command
- * without effect in its place. All attempts have one sequence number, so at most one of the two commands is applied.
+ * Lets a session stop retrying a command whose client has disconnected. A session cannot skip a sequence number, so it sends a no-op in the
+ * command's place. All attempts have the same sequence number, so at most one of the command and the no-op is applied.
  */
 import { BatchBuilder } from '../record/batch-builder.js';
 import { withNewCrc } from '../record/batch-header.js';

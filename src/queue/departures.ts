@@ -1,6 +1,7 @@
 /**
- * Finds out when a node that was frozen or cut off has released what its departed clients held. Such a node is heard again before it
- * has noticed their closed sockets, so only its own answer counts: see lost-connections.ts.
+ * Finds out when a node that was frozen or cut off has released the consumers, messages and exclusive queues of clients that disconnected
+ * meanwhile. Such a node is reachable again before it has noticed their closed sockets, so it is asked to confirm the release: see
+ * lost-connections.ts.
  */
 import { whenSocketsRead } from '../concurrency/change-origin.js';
 import { supports } from '../conventions/features.js';

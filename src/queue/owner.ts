@@ -1,6 +1,7 @@
 /**
- * The owner of exclusive queues. Their shards also tie them to this node's sessions, which covers the loss of the node. A node that
- * was only away finds the queues deleted, and perhaps declared by others, so it tells the owner's connection.
+ * The owner of exclusive queues. Their shards also tie them to this node's sessions, which covers the loss of the node. If the node was
+ * only frozen or cut off, it may return to find the queues deleted, and perhaps declared again by other clients. The owner then reports the
+ * loss to its connection.
  */
 import { VarveError } from '../main.js';
 import type { OwnerConnection } from './contract/connections.js';

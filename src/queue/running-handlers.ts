@@ -1,6 +1,6 @@
 /**
- * The handlers of a consumer whose promises are pending. The shard limits deliveries, but a delivery can time out or be lost while its
- * handler runs on, so only this node can limit handlers. One instance outlasts the consumer's reconnections.
+ * Tracks a consumer's handler calls whose promises are still pending. The shard limits deliveries, but a delivery can time out or be lost
+ * while its handler keeps running, so only this node can limit concurrent handlers. A consumer keeps one instance across its reconnections.
  */
 import type { Delivery } from './contract/types.js';
 import { type Lifetime, Signal } from './contract/waiting.js';

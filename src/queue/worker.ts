@@ -1,11 +1,11 @@
 /**
- * A worker: it consumes from whichever queue has its name, and owns the promises of its handlers.
+ * A worker consumes jobs from a queue, which it finds by name, and awaits the handler that it calls for each job.
  *
- *   the handler           the job
- *   returns               is acknowledged
- *   throws                is retried after a backoff, or dead-lettered with the reason if that was its last delivery
- *   outlasts its job      is aborted; the handler still counts towards the concurrency
- *   outlasts a stop       is aborted, and returns to the queue without a failure
+ *   if the handler                   then
+ *   returns                          the job is acknowledged
+ *   throws                           the job is retried after a backoff, or dead-lettered with the reason if that was its last delivery
+ *   runs on after its job has ended  its signal is aborted, and it still counts towards the concurrency
+ *   runs on past a stop's deadline   its signal is aborted, and the job returns to the queue without counting as a failure
  */
 import { type Node, VarveError } from '../main.js';
 import { asError, callSafely } from '../diagnostics/callback-errors.js';

@@ -5,13 +5,13 @@
  * Another program may take whatever is free, at any time. So space that is merely free is never counted on:
  *
  *   1. An append is accepted only once the journal's space for it is allocated in the reserve (`admit`). Only the journal may take that
- *      space, so every accepted append becomes durable, and no deletion waits behind one for good.
- *   2. Space is lent to one system call that has failed without it, in growing slices, and where possible synchronously. What the
- *      call leaves over is taken back at once.
- *   3. Whatever becomes free later refills the reserve first. Records are refused until it is whole.
+ *      space, so every accepted append becomes durable, and no deletion waits forever behind a stalled append.
+ *   2. When a system call fails for lack of space, the allocator frees a slice of its files and retries the call, with a larger slice each
+ *      time, and synchronously where possible. What the call leaves over is allocated again at once.
+ *   3. Whatever becomes free later refills the reserve first. Records are refused until the reserve has its full size again.
  *
- * A program that takes a slice in the moment between its release and the call costs the store that slice. On copy-on-write file
- * systems, allocation reserves nothing.
+ * If another program takes a slice between its release and the retried call, the store loses that slice. On copy-on-write file systems,
+ * allocation reserves nothing.
  */
 import { isOutOfSpace, SHORTAGE_TEXT } from '../disk/disk-errors.js';
 import type { Journal, JournalSpace, Shortage } from '../disk/disk.js';

@@ -1,7 +1,7 @@
 /**
- * Sizes the headroom, and says how full the disk is. The headroom is the allocator's space (disk-space.ts) for logs that must write in
- * order to shrink. A queue's log is an example: acknowledgements are records, and old messages are copied forward before a segment can
- * be deleted. While it is in use, only such logs accept records. None is allocated until `check` is first called.
+ * Sizes the headroom, and says how full the disk is. The headroom is space that the allocator (disk-space.ts) holds for logs that must
+ * write in order to shrink. A queue's log is an example: acknowledgements are records, and old messages are copied forward before a segment
+ * can be deleted. While the headroom is in use, only such logs accept records. No headroom is allocated until `check` is first called.
  */
 import type { Disk } from '../disk/disk.js';
 import type { DiskLevel } from '../log/partition/log-host.js';

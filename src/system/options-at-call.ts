@@ -1,6 +1,6 @@
 /**
- * Fixes a call's options before its first `await`. The caller may change them, or the working directory, while the call loads its code.
- * Mistakes are left for the call's own checks.
+ * Copies the options of an asynchronous API call before its first `await`. Otherwise the caller could change them, or the working
+ * directory, while the call is still importing its modules. Nothing is validated here: invalid options are left for the call's own checks.
  */
 import { isAbsolute, resolve } from 'node:path';
 

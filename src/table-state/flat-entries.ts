@@ -1,5 +1,6 @@
 /**
- * The keys in a snapshot below `PACKED_VERSION`, which every release reads. Each entry has its whole key:
+ * The format of the keys in a table's snapshot while the table's version is below `PACKED_VERSION`. Every release can read it. Each entry
+ * holds its whole key, without prefix compression:
  *
  *   | u24 key length | key | u48 offset | u24 position | u24 length | u48 revision | u48 expires at |      big-endian
  */

@@ -1,11 +1,11 @@
 /**
- * The changes of one step of a table's history as bytes, in memory and in packed snapshots. The history keeps a hundred thousand changes
- * for minutes, and as objects the garbage collector would move each of them twice. All numbers are varints:
+ * Encodes the changes of one step of a table's history, for memory and for packed snapshots. The history keeps a hundred thousand changes
+ * for minutes, and if they were objects, the garbage collector would move each of them twice. All numbers are varints:
  *
  *   | key length | key | revision | form | location |
  *
- * The location is nothing for a deletion, | offset | position | length | for a place, and for a large value the number of its pieces and
- * then | offset | position | length | CRC | for each.
+ * The form says how the value's location in the log is written. A deletion has no location. An ordinary value has
+ * | offset | position | length |. A large value has the number of its pieces, and then | offset | position | length | CRC | for each.
  */
 import { MAX_VARINT_BYTES, VarintReader, writeVarint } from '../record/varint.js';
 import { writeText } from './page-entries.js';

@@ -1,14 +1,15 @@
 /**
- * The keys of a table's streams. They are all the state that a stream has, so whatever carries keys carries streams. This is a stored
- * format.
+ * The format of the keys of a table's streams. A stream has no state but its keys, so anything that replicates or copies a table's keys
+ * preserves its streams. This is a stored format.
  *
  *   00 '~' set 00 stream 00 | n | number: n digits | stream id: 5 digits | 00, only in a mark
  *   └───────── base ────────┘
  *
  * Names are UTF-8 without NUL. Digits are big-endian and have seven bits, so keys sort by number and survive the `utf8` key encoding.
  *
- * The last key of a stream says which number comes next. A mark stands for a last record that is gone, until the next append.
- * The id is chosen when a stream is created. Every record has it, so one key tells a stream from its predecessor.
+ * The last key of a stream determines the next record's number. If the last record is deleted, a placeholder key, the *mark*, keeps its
+ * number until the next append. The stream id is chosen when a stream is created. Every key contains it, so a single key distinguishes a
+ * stream from an earlier one of the same name.
  */
 import { invariant } from '../errors/errors.js';
 import type { KeyView } from './key-index.js';

@@ -1,7 +1,7 @@
 /**
- * Stores the wills that the table has refused at the memory alarm or on a full disk, once it takes them again. Their clients are let in
- * meanwhile, since only their acknowledgements may free the space. Aedes publishes a will from its own copy, so the stored one is needed
- * only if this broker is killed.
+ * Retries storing the MQTT wills that the table has refused because of the memory alarm or a full disk. Their clients may connect
+ * meanwhile, since those clients' acknowledgements may be the only way to free the space. Aedes publishes a will from its own copy, so the
+ * stored will is needed only if this broker is killed.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Table } from '../../table/main.js';

@@ -7,11 +7,14 @@
  * connection belongs to a *holder*, the machine session of its node, so a node that is lost counts as the loss of its
  * connections, and their wills are published.
  *
- * A node that was frozen or cut off submits its commands late. With the feature 'connection-fences', they name their connection:
+ * A node that was frozen or cut off submits its commands late, perhaps after the client has reconnected elsewhere. With the feature
+ * 'connection-fences', these commands carry a stamp, so that stale ones are refused:
  *
- *   connect   is refused if the client id has had a connection after the stamp that the node knew while its client still waited
- *   retain    needs the session's connection, or its predecessor, which may finish its packets until the successor's `fence`
- *   bare      needs the session's connection
+ *   connect   carries the latest stamp that the node knew while the client was still waiting. It is refused if the client id has had a
+ *             later connection.
+ *   retain    must come from the session's current connection, or from the one that it took over. The older connection may finish its
+ *             packets until the newer one submits `fence`.
+ *   bare      records whether the session is without subscriptions. It must come from the session's current connection.
  */
 import { type Entry, type PartedStateMachine, qualifyName, type SessionInfo } from '../../main.js';
 import { Deadlines } from './deadlines.js';

@@ -2,8 +2,8 @@
  * One node's access to the controller. Every node follows its log and holds its state. Commands are forwarded to the log's leader
  * over the peer connection. Queries are answered locally, once the state has reached the leader's read index.
  *
- * Commands refer to objects by id. A repeat can still undo what came between the two copies, so administrative commands carry an
- * identity, and are sent only while their client waits: see concurrency/change-origin.ts.
+ * Commands refer to objects by id. A retried command can still undo a change that was made between its two attempts, so administrative
+ * commands carry a `ChangeId`, and are sent only while their client is still waiting: see concurrency/change-origin.ts.
  */
 import {
   type ChangeId,

@@ -1,7 +1,8 @@
 /**
  * `node.channel(name)`: requests between the programs that run in nodes. They travel over the forwarding connection, so they never
  * delay Raft. A ChannelCall frame has the header [name, crc] and its reply [crc]; the bodies are encoded as commands are.
- * A client may give its request as a third field of the header instead. The body is then empty, or the identity of a change.
+ * A client may give its request as a third field of the header instead. The body is then empty, or holds the `ChangeId` of an
+ * administrative change (concurrency/change-origin.ts).
  */
 import type { Origin } from '../../concurrency/change-origin.js';
 import { type AbortOptions, unlessAborted } from '../../concurrency/abort.js';

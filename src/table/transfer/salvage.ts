@@ -3,8 +3,8 @@
  *
  * The promise: every value in the new table was once written to its key, and a key without a doubt has the value that the table had.
  *
- * A lost write may have appended to any stream, which will then give those numbers again. So all streams get new ids in that case, and a
- * reader that knows the old id cannot take a new record for one that it has read.
+ * A lost write may have appended to any stream, and that stream would then reuse the lost records' numbers. So if a write was lost, all
+ * streams get new ids, and a reader that knows the old id cannot mistake a new record for one that it has already read.
  */
 import { randomInt } from 'node:crypto';
 import type { KeyView } from '../../table-state/key-index.js';

@@ -6,10 +6,10 @@
  * channel has room again, the consumer that yielded first is served first; otherwise consumers that still have messages
  * would starve it.
  *
- * As in RabbitMQ, a prefetch that is not global is for the consumers that start after it. Celery needs an exception. It keeps each
- * scheduled task unacknowledged, raises its prefetch by one for it, and stalls if that has no effect. It sets the global flag for
- * that only if the broker's product is RabbitMQ, and expects any other broker to apply the change to running consumers. So if its
- * library raises the prefetch by no more than the channel holds, the running consumers get it too.
+ * As in RabbitMQ, a prefetch limit without the global flag applies only to consumers that start later. Celery needs an exception. It keeps
+ * each scheduled task unacknowledged, raises its prefetch by one for each, and stalls if the increase has no effect. It sets the global
+ * flag only if the broker calls itself RabbitMQ, and expects any other broker to apply the change to running consumers. So if the client is
+ * py-amqp (Celery's library), and the increase is at most the channel's unsettled deliveries, running consumers get the new limit too.
  */
 import { ANONYMOUS_CLIENT } from '../../../queue/contract/remote-client.js';
 import { SequenceMap } from '../../../queue/contract/sequence-map.js';

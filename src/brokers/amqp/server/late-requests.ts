@@ -1,10 +1,10 @@
 /**
- * Keeps a request that this node has held up from undoing what its client did afterwards. The protocol gives requests no identity,
- * and names its queues and exchanges, so there are two rules:
+ * Keeps an AMQP request that was delayed in this node from undoing what its client did afterwards. AMQP has no request ids, and refers to
+ * queues and exchanges by names, which can be reused. So there are two rules:
  *
  * - A request whose client has given up is dropped.
- * - A destructive request applies to the object that existed when it arrived. If the node was out of date then, and the name has come
- *   to mean another object, the node cannot know which one the client meant. It closes the connection, and changes nothing.
+ * - A destructive request applies to the object that existed when the request arrived. If the node's topology was out of date then, and the
+ *   name has come to mean another object, the node cannot know which one the client meant. It closes the connection, and changes nothing.
  */
 import { AmqpError } from '../../../exchange/format/errors.js';
 import { qualify, withoutLineBreaks } from '../../../exchange/routing/names.js';
