@@ -1,5 +1,6 @@
-// Gives the package a package.json without a `prepare` script (--pack), and the clone its own again (--unpack). Only a clone needs that
-// script, but npm warns about it when it installs a tarball. The script is renamed, so that either step can be repeated.
+// Hides the `prepare` script in package.json while the package is packed (--pack), and restores it afterwards (--unpack). Only a clone
+// needs that script, and npm warns about it when it installs a tarball. The script is renamed and not removed, so that either step can be
+// repeated.
 import { readFileSync, writeFileSync } from 'node:fs';
 
 const file = new URL('../package.json', import.meta.url);

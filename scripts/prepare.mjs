@@ -1,7 +1,8 @@
 // Makes a clone runnable: installs its dependencies if needed, and compiles. Needs only Node and npm.
 //
-// As npm's `prepare` script it serves `npm ci`, and installs from a git URL or a folder. Before `npm start` and the first `npx varve` it
-// is run with --addon. All of these build the addon: an `install` script would make package managers warn about the tarball, or refuse it.
+// npm runs this file as the `prepare` script, for `npm ci` and for installs from a git URL or a folder. It is also run with --addon before
+// `npm start` and the first `npx varve`. In all these cases it builds the addon too. The package has no `install` script for that, since
+// one would make package managers warn about the tarball, or refuse it.
 // --pack leaves dist/ bundled, as the package has it (bundle.mjs), and --unpack undoes that.
 import { spawnSync } from 'node:child_process';
 import { cpSync, existsSync, realpathSync, rmSync, statSync } from 'node:fs';

@@ -1,6 +1,6 @@
-// Names what the package loads by computed paths (src/system/package-files.ts), so that file tracers such as @vercel/nft and Next.js
-// copy it. Nothing runs this file. bundle.mjs refers to it as "#traced-files", which package.json hides from bundlers by their
-// condition "module": they would follow it into native code, and fail.
+// Names the files that the package loads by computed paths (src/system/package-files.ts), so that file tracers such as @vercel/nft and
+// Next.js copy them. Nothing runs this file. The bundle (bundle.mjs) refers to it as "#traced-files". Bundlers would follow that import
+// into native code and fail, so package.json maps it elsewhere under the condition "module", which bundlers use.
 const { existsSync, readdirSync } = require('node:fs');
 const { join } = require('node:path');
 

@@ -1,4 +1,7 @@
-/** Appends a line for each test file to the file that TEST_DURATIONS names: the milliseconds of its imports and tests, its tests, its path. */
+/**
+ * A Vitest reporter that appends a line for each test file to the file that TEST_DURATIONS names. The line has three tab-separated fields:
+ * the milliseconds spent on imports and tests, the number of tests, and the test file's path.
+ */
 import { appendFileSync } from 'node:fs';
 
 export default class DurationReporter {

@@ -1,4 +1,4 @@
-/** Runs the commands of one row, each in a process group of its own, and keeps their output in a file. */
+/** Runs the commands of one check (a row of table.mjs), each in a process group of its own, and keeps their output in a file. */
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { appendFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

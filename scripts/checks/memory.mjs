@@ -1,7 +1,7 @@
 /**
- * The last result of each row, in out/checks. A pass holds while its fingerprint stays the same. That covers the row's commands, the
- * contents of its inputs, the outputs that it writes or uses, the version of Node.js, the user, and the variables that steer tests.
- * It does not cover the machine's other programs; `--again` ignores what is remembered.
+ * Stores the last result of each check (a row of table.mjs) in out/checks. A pass stays valid while the row's fingerprint is unchanged. The
+ * fingerprint covers the row's commands, the contents of its inputs, the outputs that it writes or uses, the version of Node.js, the user,
+ * and the environment variables that tests read. It does not cover the machine's other programs; `--again` ignores stored results.
  */
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';

@@ -1,6 +1,7 @@
 /**
- * Spends some minutes on unseen seeds of the generators, one sample on each core at a time. The generator that has had the least time
- * goes next, so a slow one gets few turns. Ties are broken by chance, so that short searches together reach them all.
+ * Runs the randomized checks (*generators*) with new random seeds for a given number of minutes, one run on each core at a time. The
+ * generator that has had the least time goes next, so a slow one gets few turns. Ties are broken at random, so that several short searches
+ * together reach every generator.
  */
 import { randomInt } from 'node:crypto';
 import { rmSync } from 'node:fs';

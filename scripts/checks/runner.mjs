@@ -1,4 +1,7 @@
-/** Runs rows in their lanes, and prints each row's output and result when it ends. A failure stops only the rows that require it. */
+/**
+ * Runs checks (rows of table.mjs) in their lanes, which are queues that can run side by side. It prints each row's output and result when
+ * the row ends. A failed row stops only the rows that require it.
+ */
 import { readFileSync } from 'node:fs';
 import { execute, failureLines } from './execution.mjs';
 import { laneOf } from './row.mjs';

@@ -1,4 +1,4 @@
-/** What AMQP clients do around a stall: see devices-workload.ts. */
+/** The AMQP scenes of devices-workload.ts: what a client does before, while and after its node is frozen or isolated. */
 import type { Arguments, Method } from '../../src/brokers/amqp/protocol/methods.js';
 import { AmqpChannel, Refused } from './amqp-channel.js';
 import { check, type ModelClient, Outage, unlessOutage } from './model-client.js';

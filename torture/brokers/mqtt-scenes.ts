@@ -1,4 +1,4 @@
-/** What MQTT devices do around a stall: see devices-workload.ts. */
+/** The MQTT scenes of devices-workload.ts: what a device does before, while and after its node is frozen or isolated. */
 import type { IConnectPacket, Packet } from 'mqtt-packet';
 import { encode, packetBytes } from '../../src/brokers/mqtt/packets.js';
 import { BROKER_PORT, check, type ModelClient, unlessOutage } from './model-client.js';

@@ -1,6 +1,6 @@
 /**
- * The settings that the workload `operators` changes, each as a number that begins at 0, and every command that changes one.
- * A test compares the commands with the protocols' own tables, so a new one cannot be left out unnoticed.
+ * The settings that the workload `operators` changes, and every command that changes one. Each setting is modelled as a number that begins
+ * at 0. A test compares these commands with each protocol's own table of commands, so a new command cannot be left out unnoticed.
  */
 import * as adminApis from '../../src/brokers/kafka/protocol/apis/admin.js';
 import * as groupApis from '../../src/brokers/kafka/protocol/apis/groups.js';

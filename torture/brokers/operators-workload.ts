@@ -1,12 +1,13 @@
 /**
- * Operators change settings while a node is frozen or cut off from its peers, for less and for more than each time-out. Each asks that
- * node, gives up, and goes on elsewhere with changes that conflict. The history of every setting must be linearizable, and a change that
- * was given up may not follow its operator's next one in two cases:
+ * The operators workload. Operators change settings while a node is stalled (frozen, or cut off from its peers), for periods shorter and
+ * longer than each time-out. Each operator sends a change to that node, gives up, and then makes conflicting changes through other nodes.
+ * The history of every setting must be linearizable. In two cases, an abandoned change must also not take effect after its operator's next
+ * change:
  *
- *   - both came from the same client of Varve's own, whenever the stall began;
- *   - the first went only to a node that was already stalled, and its connection was closed before the stall ended.
+ *   - both changes came from the same instance of Varve's own client, whenever the stall began;
+ *   - the abandoned change went only to a node that was already stalled, and its connection was closed before the stall ended.
  *
- * In any other case a copy may have left the node, and then nothing can tell that it is old.
+ * In any other case the node may already have forwarded the abandoned change, and the cluster then cannot tell that it is stale.
  */
 import { kafkaMachines, listenKafka } from '../../src/brokers/kafka/listener.js';
 import { decodeResponse, encodeRequest } from '../../src/brokers/kafka/protocol/frames.js';

@@ -1,4 +1,4 @@
-/** One stall of one node, as the scenes of devices-workload.ts see it. */
+/** A stall is a period in which one node is frozen or isolated. This is its interface for the scenes of devices-workload.ts. */
 import type { ModelClient } from './model-client.js';
 import type { World } from './workloads.js';
 

@@ -1,10 +1,11 @@
 /**
- * Finds the moments of a failover at which the loss of an operation could break a promise. At most moments a cluster hides the loss: the
- * other nodes have the same records, or a newer file has replaced the damaged one. So all of these must hold:
+ * Finds the moments in a traced failover at which a crash that loses one disk operation of a node could violate a durability guarantee. At
+ * most moments a cluster hides such a loss: the other nodes have the same records, or a newer file has replaced the damaged one. So all of
+ * these must hold:
  *
  * 1. The operation's data is still needed: its file has not been replaced or deleted, and its bytes have not been overwritten.
- * 2. A record that the node stored no earlier has been acknowledged or read.
- * 3. Some majority has that record on no other disk. That majority starts first.
+ * 2. A record that the node stored with or after the operation has been acknowledged or read.
+ * 3. In some majority of the nodes, only this node has that record on disk. After the crash, that majority is restarted first.
  */
 import { sizeAfter } from '../images/disk-model.js';
 import { withBreaks } from '../trace/breaks.js';
