@@ -209,7 +209,7 @@ class KeptRun {
     }
   }
 
-  /** The first hint has scrolled away by the time that a run is interrupted. */
+  /** Prints the `--resume` command again, since the hint from the start of the run has scrolled away by the time of an interrupt. */
   remind(): void {
     if (this.#file !== undefined && !this.#isGivenUp) say(`to continue: varve bench --resume ${this.#file}`);
   }
@@ -283,7 +283,8 @@ async function bench(
       },
       ...(resumed !== undefined && { resumed }),
     }).finally(() =>
-      // Ctrl-C also reaches the nodes, which fails the run. The signal's handler ends the process once the report is written.
+      // Ctrl-C also reaches the nodes, which makes the run fail. This promise never settles, so that the failure is not reported: the
+      // signal's handler ends the process once it has written the report.
       interrupted ? new Promise<never>(() => {}) : remote?.close(),
     );
     soFar = undefined;

@@ -1,4 +1,4 @@
-/** The two levels of `varve bench --help`, and the answers to flags of Kafka's own tools. */
+/** The short and the full help of `varve bench`, and the errors that name the replacement for a flag of Kafka's own tools. */
 import { type Command, Help, Option } from 'commander';
 
 const QUESTIONS = `Usage: varve bench [options] [command]
@@ -40,7 +40,10 @@ const KAFKA_FLAGS: Readonly<Record<string, string>> = {
   'producer.config': '--command-config',
 };
 
-/** Makes `--help` one screen of questions. @param details the text that follows the flags in `--help-all` */
+/**
+ * Makes `--help` print one screen of common questions with their commands, and adds `--help-all` for the full list of flags.
+ * @param details the text that follows the flags in `--help-all`
+ */
 export function withHelp(command: Command, details: string): Command {
   let showsAll = false;
   command.option('--help-all', 'show all flags, presets and commands').on('option:help-all', () => {

@@ -28,7 +28,7 @@ export async function inWorkspace<T>(
   }
 }
 
-/** Returns the absolute path of `--dir`. A folder that has to be created is usually on a volume that is not mounted. */
+/** Returns the absolute path of `--dir`. Warns if the folder had to be created, which usually means that its volume is not mounted. */
 export function dataFolder(dir: string): string {
   const existed = existsSync(dir);
   const path = existingFolder(dir);

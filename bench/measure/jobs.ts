@@ -1,6 +1,6 @@
 /**
- * `npm run measure -- jobs`: a worker of Varve on one node and on three, against one of BullMQ on a Redis with `appendfsync always`.
- * It exits with 1 if the target is missed.
+ * `npm run measure -- jobs`: compares the throughput and latency of a Varve worker, on one node and on three, with a BullMQ worker on Redis
+ * with `appendfsync always`. It exits with 1 if the throughput of one node, relative to BullMQ's, misses `TARGET`.
  */
 import { Cleanup } from '../../harness/cleanup.js';
 import { writeOutput } from '../../harness/output-paths.js';
@@ -42,7 +42,7 @@ async function jobsPerSecond(system: JobSystem, concurrency: number, count: numb
   return (1000 * count) / elapsedMs;
 }
 
-/** As many producers as the concurrency each add a job, and wait until its handler starts. @returns those waits */
+/** Runs `concurrency` producers, each of which repeatedly adds a job and waits until its handler starts. @returns those waiting times */
 async function latenciesMs(system: JobSystem, concurrency: number): Promise<number[]> {
   const waiting = new Map<number, () => void>();
   const stop = await system.work(concurrency, (id) => {
@@ -79,7 +79,7 @@ function shown(values: readonly number[], digits: number): string {
 async function compare(systems: readonly JobSystem[], concurrency: number): Promise<JobsLoad> {
   const runs = systems.map((system) => ({ system, count: 100, rates: [] as number[], p99s: [] as number[] }));
   for (const run of runs) {
-    // The warm-up also finds the backlog that lasts for about a round.
+    // The warm-up also sizes the backlog, so that working it off takes about one round.
     for (const until = performance.now() + 2 * roundMs; performance.now() < until; ) {
       const rate = await jobsPerSecond(run.system, concurrency, run.count);
       run.count = Math.ceil((rate * roundMs) / 1000);

@@ -1,6 +1,6 @@
 /**
  * `npm run measure -- results`: regenerates the tables of the results page from the saved results, and with `--measure` measures them
- * first. Each table is saved as soon as it is measured, and one that fails does not stop the others. It then exits with 1.
+ * first. Each table is saved as soon as it is measured. If one fails, the others are still measured, and the command exits with 1.
  */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

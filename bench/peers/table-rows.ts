@@ -73,7 +73,7 @@ export interface Work {
   readonly producer?: Fields;
   /** Puts TLS on every connection. */
   readonly hasTls?: boolean;
-  /** Makes a sustained load a production load, with this many consumers. */
+  /** The number of consumers that read during a sustained load. Setting it puts the workload in the group 'production'. */
   readonly readers?: number;
   /** Sets the rate to a share of what Kafka took in an earlier workload. */
   readonly shareOf?: { readonly work: Work; readonly share: number };

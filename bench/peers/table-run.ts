@@ -39,8 +39,9 @@ const PROBE_SECONDS = 10;
 /** Scales down the warm-up of consumer loads, which run far less code than a replicated write. */
 const CONSUMER_WARM_UP = 0.25;
 /**
- * The reread rows compare the servers' CPU, of which a JIT compiler would be most. A system's first row has the long warm-up, from
- * which its later ones profit.
+ * Scales the warm-up of the rows in which consumers reread a topic. They compare the servers' CPU time, which JIT compilation would
+ * dominate after a short warm-up. Only the first such row without TLS and the first with TLS get the long warm-up, since the later rows run
+ * the same code.
  */
 const REREAD_WARM_UP = { first: 8, later: 1 };
 /** Half of a production load's warm-up runs at this rate, which leaves CPU for the compilers. */

@@ -1,6 +1,7 @@
 /**
- * How many uncompressed bytes fit in a batch of Kafka's Java client, whose `batch.size` counts compressed ones. The client does not know
- * those until it closes a batch, so it goes by the earlier batches of the topic: slowly towards a better ratio, and quickly towards a worse.
+ * Estimates how many uncompressed bytes fit in a batch, as Kafka's Java client does. That client's `batch.size` counts compressed bytes,
+ * which are unknown until the batch is closed, so it estimates the compression ratio from the topic's earlier batches. The estimate moves
+ * slowly towards a better ratio, and quickly towards a worse one.
  */
 const IMPROVING_STEP = 0.005;
 const WORSENING_STEP = 0.05;

@@ -35,7 +35,10 @@ const FOLLOW_RETRIES = { count: 20, ms: 500 };
 
 export class KafkaClient extends KafkaCluster implements RemoteClient {
   readonly #leaders = new Map<string, Promise<HostAndPort[]>>();
-  /** By topic, codec and batch size. They outlive a measurement's producers, as an application's producer would. */
+  /**
+   * The compression estimates by topic, codec and batch size. They are kept from one measurement to the next, as an application's
+   * long-lived producer would keep them.
+   */
   readonly #estimates = new Map<string, CompressionEstimate>();
   readonly distortions = new Map<string, string>();
   nodes = 0;

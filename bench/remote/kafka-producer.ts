@@ -16,7 +16,10 @@ import { errorOf, type KafkaConnection, TIMEOUT_MS } from '../../src/kafka-clien
 const VERSION = 7;
 const MAX_IN_FLIGHT = 5;
 const RECORD_OVERHEAD_BYTES = 16;
-/** Java splits a batch that turns out larger than a broker's 1 MiB. This producer never retries, so it leaves room for a wrong estimate. */
+/**
+ * The most compressed bytes that a batch is planned to have. Kafka's Java client splits and resends a batch that exceeds a broker's limit
+ * of 1 MiB. This producer never retries, so it leaves room for a wrong compression estimate.
+ */
 const ESTIMATED_BYTES_MAX = 640 * 1024;
 
 interface Batch {
@@ -78,7 +81,10 @@ export class KafkaProducer implements TargetProducer {
     batch.callbacks.push(done);
   }
 
-  /** Java counts the record that it adds without compression, so a batch keeps room for one such record. */
+  /**
+   * The uncompressed size at which a batch is full. Kafka's Java client counts the record that it is adding at its uncompressed size, so a
+   * batch keeps room for one such record.
+   */
   #fullBytes({ length }: Pick<Buffer, 'length'>): number {
     const { batch, compression } = this.#cell;
     if (batch === 'record') return 0;
@@ -143,7 +149,8 @@ export class KafkaProducer implements TargetProducer {
     const parts = batches.map(async ({ index, builder, isFull }) => {
       const plainBytes = builder.sizeBytes;
       const records = await builder.finishCompressed(compression);
-      // The last batches of a load are small and compress badly, and would shrink those of the next measurement.
+      // Only full batches update the estimate. The last batches of a load are small and compress badly, so counting them would shrink the
+      // batches of the next measurement.
       if (isFull) this.#estimate.observe(plainBytes, records.length);
       return { index, records };
     });

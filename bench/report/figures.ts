@@ -1,4 +1,4 @@
-/** What the reports read of a result, and how they find a figure in its list of measurements. */
+/** The view of a benchmark result that the reports read (`Report`), and the functions that look up figures in its list of measurements. */
 import { FAULT_NAMES } from '../plan/fault.js';
 import type { CellSettings } from '../plan/plan.js';
 import { findSetting } from '../result/comparisons.js';
@@ -6,7 +6,10 @@ import type { FaultMeasurement, Measurement, Metrics, SettingLoad, SettingMeasur
 import { measurementsOf } from '../result/measurement-list.js';
 import type { UnansweredResult } from '../result/result.js';
 
-/** The released fields that the list is computed from. No report reads them, so no two outputs can disagree. */
+/**
+ * The fields of a result from which the list of measurements is computed. `Report` omits them, so that every output reads the list and no
+ * two outputs can disagree.
+ */
 type ListedField =
   | ('cells' | 'floors' | 'comparisons' | 'curves' | 'lightLoads' | 'slowFollower' | 'rankings')
   | ('kills' | 'survival' | 'lossByBatching' | 'batchingRisks');
@@ -27,7 +30,10 @@ export function measured(report: Report, load: SettingLoad, settings: CellSettin
   return findSetting(under(report, load), settings);
 }
 
-/** The faults of nodes. @param rate 'moderate' for those that compare batching, 'equal' for those that compare acks and flush */
+/**
+ * The measurements of injected node faults.
+ * @param rate 'moderate' selects those that compare batching, and 'equal' those that compare acks and flush settings. Default: all
+ */
 export function faultsIn({ measurements }: Report, rate?: 'moderate' | 'equal'): FaultMeasurement[] {
   const faults = measurements.filter((one): one is FaultMeasurement => FAULT_NAMES.some((name) => name === one.load));
   return faults.filter((one) => rate === undefined || (one.rate === 'moderate') === (rate === 'moderate'));

@@ -27,7 +27,7 @@ const LIMIT_NOTES: Readonly<Partial<Record<Limit, string>>> = {
   cluster: 'cluster: the cluster, or the way to it.',
 };
 
-/** Ranks the rates of a producer that does not wait, for those of these subjects that the run has measured. */
+/** Ranks settings by the throughput of a pipelining producer. Returns a ranking for each of `subjects` that the run has measured. */
 export function rankingsIn(result: Report, ...subjects: RankingPlan['subject'][]): Ranking[] {
   return rankMeasured(
     rankingsOf(result.plan).filter(({ subject }) => subjects.includes(subject)),
@@ -39,12 +39,12 @@ export function rankingsIn(result: Report, ...subjects: RankingPlan['subject'][]
   );
 }
 
-/** A row has no limit if its rounds disagree, or if nothing that the benchmark watches was saturated. */
+/** Names a row's bottleneck. It is unclear if the rounds disagree, or if no resource that the benchmark monitors was saturated. */
 export function limitText(limit: Limit | undefined): string {
   return limit ? LIMITS[limit] : 'unclear';
 }
 
-/** Explains those limits of the rows whose names do not explain themselves. */
+/** The note under a table, which explains the rows' bottlenecks where their names are not self-explanatory. */
 export function limitNote(rows: readonly { readonly limitedBy?: Limit | undefined }[]): string {
   return [...new Set(rows.flatMap(({ limitedBy }) => (limitedBy && LIMIT_NOTES[limitedBy]) ?? []))].join(' ');
 }

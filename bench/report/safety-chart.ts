@@ -17,7 +17,7 @@ const HEAD_HEIGHT = 34;
 const ROW_HEIGHT = 36;
 /** The room between a bar of full length and the next column. */
 const GAP = 12;
-/** The share of a column that a bar with a detail may take. */
+/** The share of a column's width that a bar may take if a `detail` text follows it. */
 const DETAILED_SHARE = 0.4;
 const SMALL = { fontSize: 11, fill: 'var(--soft)' };
 

@@ -18,7 +18,7 @@ import { type SteadyFigures, steadyFigures } from './steady-figures.js';
 
 export const CANNOT_WAIT = 'cannot wait';
 
-/** The limits that lie outside a setting, and that therefore hide its cost. */
+/** Describes the hardware bottlenecks. They cap throughput whatever the acks and flush setting is, and so hide that setting's cost. */
 const CAPS: Readonly<Partial<Record<Limit, string>>> = {
   network: 'filled the link',
   disk: "used up the disk's throughput",
@@ -37,7 +37,7 @@ export interface SettingCost extends SteadyFigures {
   readonly settings: CellSettings;
   /** One write's median latency in each round. Undefined for acks=0, which has nothing to wait for. */
   readonly write: Ranged | undefined;
-  /** With the run's large batches, and then with small ones if it has those too. */
+  /** The throughput with the run's large batches, followed by the throughput with small batches if that was measured. */
   readonly throughputs: readonly Throughput[];
 }
 

@@ -15,7 +15,10 @@ import { inSteps, trialTables } from './workload-advice.js';
 const COLUMNS = 100;
 const SCREEN_COLUMNS = 80;
 
-/** 'overview' is the main table and that of batch sizes and codecs. 'details' are the tables of all settings, which a short run lacks. */
+/**
+ * Which tables to print during a run. 'overview' is the main table plus the table of batch sizes and codecs. 'details' are the tables of
+ * all settings, which a short run does not have.
+ */
 export type TablesToShow = 'none' | 'main' | 'overview' | 'details';
 
 /** Formats the tables of a run as they are measured, and then its report. A table is repeated only if it has changed. */

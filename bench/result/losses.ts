@@ -10,8 +10,9 @@ export function offeredIn({ rate, offeredPerSecond }: StrikeFigures, { recordByt
 }
 
 /**
- * How long the producers took to write the lost records. Each of the two measures can only understate that: the records of a batch are
- * acknowledged at once, and producers can fall behind their rate.
+ * How long the producers took to write the lost records. This is the larger of two estimates, since each can only be too low. `windowMs`,
+ * the time from the first to the last lost acknowledgement, is too low because a batch's records are acknowledged at once. The lost records
+ * divided by the offered rate are too low if the producers fell behind that rate.
  */
 export function lostSpanMs(lost: number, windowMs: number, offeredPerSecond: number): number {
   return Math.max(windowMs, (1000 * lost) / offeredPerSecond);

@@ -1,6 +1,6 @@
 /**
- * A result's figures as one list, which the screen, the page, the CSV, `compare` and the JSON's `measurements` read. It is computed from the
- * released fields of a result, so the results of earlier releases have it too.
+ * Builds one list of all measurements in a result. The terminal report, the HTML page, the CSV, `compare` and the JSON's `measurements` all
+ * read this list. It is computed from fields that earlier releases also wrote, so it can be built for their results too.
  */
 import type { Batching } from '../clients/client-settings.js';
 import { type CellSettings, cellName } from '../plan/plan.js';
@@ -58,7 +58,7 @@ export function measurementsOf(result: Result): Measurement[] {
   ];
 }
 
-/** The part of the list whose producers send as fast as they can, or at the plan's own rate. */
+/** The measurements in which producers send as fast as they can, or at the plan's fixed rate: 'peak', 'one-write' and 'pipelined'. */
 export function speedsOf(result: Result): SettingMeasurement[] {
   return [...result.cells.map((cell) => peak(result, cell)), ...oneWrites(result), ...pipelined(result.rankings ?? [])];
 }
@@ -136,7 +136,10 @@ function peakMetrics(round: CellRound): Metrics {
   };
 }
 
-/** A ranking times a single writer's rate in the same rounds as its latency. With acks=0 it has only the rate. */
+/**
+ * The measurements of a producer that waits for each record. Its rates come from the 'durability' ranking, whose rounds also measured its
+ * latency, so the two are merged by round. With acks=0 there is only a rate.
+ */
 function oneWrites({ lightLoads = [], rankings = [] }: Result): SettingMeasurement[] {
   const writers = lightLoads.filter(({ load }) => load === 'one');
   const rows = rankings.find(({ subject }) => subject === 'durability')?.rows ?? [];
@@ -151,7 +154,10 @@ function oneWrites({ lightLoads = [], rankings = [] }: Result): SettingMeasureme
   });
 }
 
-/** A setting that is in several rankings has the same rounds in each. Its gain is over the first row of the batch sizes or codecs. */
+/**
+ * The measurements of a producer that does not wait. A setting that is in several rankings has the same rounds in each, so it is listed
+ * once. `batchGain` and `codecGain` are its rate divided by that of the first row in the ranking of batch sizes or of codecs.
+ */
 function pipelined(rankings: readonly Ranking[]): SettingMeasurement[] {
   const rows = rankings.flatMap(({ subject, rows }) =>
     subject === 'durability' ? [] : rows.map((row) => ({ ...row, subject, first: rows[0]! })),

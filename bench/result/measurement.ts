@@ -8,7 +8,7 @@ import type { SettingComparison } from './comparisons.js';
 import type { LatencyMs, Limit, RecordCosts } from './result.js';
 import type { RoundMark } from './round-marks.js';
 
-/** The loads that set everything. docs/reference/benchmarks.md describes each load. */
+/** The loads whose measurements have complete `CellSettings`. docs/reference/benchmarks.md describes each load. */
 export type SettingLoad = 'peak' | 'one-write' | 'pipelined' | 'steady' | 'slow-follower' | 'curve' | Fault;
 export type LoadName =
   | SettingLoad
@@ -43,18 +43,21 @@ export interface MeasuredRound {
 }
 
 export interface Measurement {
-  /** A baseline and the advice have only some of the settings. */
+  /** Only some of the settings are present for a baseline, and for the measurements behind the workload advice. */
   readonly settings: Partial<CellSettings>;
   readonly environment: EnvironmentName;
   readonly load: LoadName;
-  /** The limit of most rounds. */
+  /** The bottleneck that more than half of the rounds had. */
   readonly limitedBy?: Limit | undefined;
   readonly rounds: readonly MeasuredRound[];
-  /** The metrics of all rounds together, where a report shows such. */
+  /** The metrics over all rounds together. Absent if no report shows them. */
   readonly overall?: Metrics;
   /** How a peak rate compares with that of the safest setting. */
   readonly comparison?: SettingComparison;
-  /** What a setting of the workload is to the advice. */
+  /**
+   * The part that these settings play in the workload advice: the user's present settings, a candidate that was rejected, the present
+   * settings with only the codec changed, or the advised settings.
+   */
   readonly role?: 'present' | 'rejected' | 'codec' | 'advised';
 }
 
@@ -63,7 +66,10 @@ export interface SettingMeasurement extends Measurement {
   readonly load: SettingLoad;
 }
 
-/** Each injection is a round. `overall` and `rate` are those of the worst, and `lost` is absent if the log could not be read back. */
+/**
+ * The measurement of one kind of fault. Each injection of the fault is a round, and `overall` and `rate` are those of the worst injection.
+ * The metric `lost` is absent if the log could not be read back.
+ */
 export interface FaultMeasurement extends SettingMeasurement {
   readonly load: Fault;
   readonly overall: Metrics;

@@ -31,7 +31,7 @@ export interface Ranking extends Omit<RankingPlan, 'settings'> {
   readonly rows: readonly RankedSetting[];
 }
 
-/** Ranks by the rounds that all settings of a ranking have. A ranking without such a round is left out. */
+/** Computes each ranking from only those rounds that all its settings have completed. A ranking without such a round is left out. */
 export function rankMeasured(
   plans: readonly RankingPlan[],
   roundsOf: (plan: RankingPlan, settings: CellSettings) => readonly RankingRound[],

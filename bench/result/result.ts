@@ -91,8 +91,9 @@ export interface RecordCosts {
 }
 
 /**
- * The bottleneck: client CPU, node CPU, disk or network. 'cluster': anything but the client. With none of those saturated, the producer
- * waited for acknowledgements: of its five 'batches' in flight, or of all records in its 'window'.
+ * The bottleneck: client CPU, node CPU, disk or network. 'cluster': anything but the client. If none of those was saturated, the producer
+ * was waiting for acknowledgements: 'batches' if it had reached its limit of five in-flight batches, and 'window' if it had reached its
+ * limit of in-flight records.
  */
 export type Limit = 'client' | 'node' | 'disk' | 'network' | 'cluster' | 'batches' | 'window';
 

@@ -114,8 +114,8 @@ export function limitOf(
 }
 
 /**
- * Names the limit of a single producer. It always keeps the journal in an fsync, so the disk counts only if its emulated throughput was used
- * up. If nothing was saturated, the producer waited for acknowledgements.
+ * Names the bottleneck of a single producer's load. Such a load keeps the journal busy with fsyncs all the time, so the disk counts as the
+ * bottleneck only if its emulated throughput was used up. If nothing was saturated, the producer was waiting for acknowledgements.
  */
 export function producerLimit(
   { environments, window }: Pick<BenchPlan, 'environments' | 'window'>,
@@ -129,7 +129,8 @@ export function producerLimit(
   if (flush === 'sync' && diskMiBps && (100 * writtenMiBps) / diskMiBps >= SATURATED_PERCENT) return 'disk';
   // With acks=0 a producer waits only for its socket.
   if (acks === 0) return undefined;
-  // The producer's remaining records wait behind these batches. With a batch or less of those, the window is the tighter limit.
+  // Records that do not fit in the in-flight batches wait in the producer. If the window leaves room for at most one batch of waiting
+  // records, the window is the tighter limit.
   const batchedRecords = (REMEMBERED_BATCHES * partitions + 1) * recordsPerBatch;
   return acks === 'all' && batchedRecords < window ? 'batches' : 'window';
 }

@@ -51,7 +51,7 @@ function isRanked(plan: BenchPlan, { settings }: LightLoad): boolean {
   return waiting?.settings.some((one) => cellName(one) === cellName(settings)) === true;
 }
 
-/** These loads are steady, so a short run gains more from further rounds than from longer ones. */
+/** The length of one measurement. These loads vary little, so a short run gains more from further rounds than from longer ones. */
 function secondsOf({ oneChange, seconds }: BenchPlan, subject?: RankingPlan['subject']): number {
   if (subject === 'pipelined') return PIPELINED_ROUND_FACTOR * seconds;
   return oneChange ? seconds / 2 : seconds;
@@ -76,7 +76,7 @@ export function singleProducerSteps(plan: BenchPlan): StepKinds {
   };
 }
 
-/** Each method measures only what the findings lack, so a resumed run calls the same ones as a new run. */
+/** Each method measures only what `Findings` does not hold yet, so a resumed run can call the same methods as a new run. */
 export class SingleProducer {
   readonly #plan: BenchPlan;
   readonly #findings: Findings;
@@ -106,7 +106,10 @@ export class SingleProducer {
     for (const ranking of rankingsOf(this.#plan)) await this.#rankingRound(ranking, round);
   }
 
-  /** Times the single writers that no ranking times. @param hasTime whether the run can afford that many more seconds here */
+  /**
+   * Measures the latency with one record in flight, for the settings whose latency no ranking has measured.
+   * @param hasTime whether the run can afford that many more seconds here
+   */
   async timeWriters(hasTime: (seconds: number) => boolean): Promise<void> {
     for (const light of this.#writers) if (this.#found(light) === undefined) await this.#light(light);
     const { extraRounds, oneChange } = this.#plan;
@@ -119,7 +122,7 @@ export class SingleProducer {
       findSetting(repeated, settings) !== undefined && isWide(decision!, PAIRS_MIN);
     for (let done = 1; done < (oneChange ? 2 : LATENCY_ROUNDS_MAX); done += 1) {
       const { cells, lightLoads } = this.#findings;
-      // A short run's summary does not show these rounds, so they give way to those that it shows.
+      // A short run's summary does not show these rounds, so they are skipped if the time is needed for rounds that it does show.
       if (oneChange && !hasTime(repeated.length * this.#plan.seconds)) break;
       if (done >= PAIRS_MIN && !(hasTime(0) && comparisonsOf(this.#plan, cells, lightLoads).some(needsMore))) break;
       for (const light of repeated.reverse()) await this.#light(light);
@@ -137,7 +140,10 @@ export class SingleProducer {
     for (const result of await measureSteady(loads, this.#measure, this.#findings, this.#progress)) this.#keep(result);
   }
 
-  /** The peak rates from which lighter loads are derived. A ranked run takes those of its first round, which never change. */
+  /**
+   * The peak rates from which the rates of lighter loads are derived. A run with a 'pipelined' ranking uses that ranking's first round, so
+   * that later rounds do not change them.
+   */
   peaks(): { readonly settings: CellSettings; readonly recordsPerSecond: number }[] {
     const pipelined = this.#findings.rankings.find(({ subject }) => subject === 'pipelined');
     if (pipelined) return pipelined.rows.map(({ settings, rates }) => ({ settings, recordsPerSecond: rates[0]! }));

@@ -28,7 +28,7 @@ export function installOnce(name: string, packages: readonly string[]): string {
   return existsSync(join(folder, 'package-lock.json')) ? join(folder, 'package.json') : install(packages, folder);
 }
 
-/** The hosts' Redis adapters. @returns the path from which they resolve */
+/** Installs the Redis adapters that Varve's adapters are compared with. @returns the path from which they resolve */
 export function redisPackages(): string {
   return installOnce('redis-adapters', REDIS_PACKAGES);
 }

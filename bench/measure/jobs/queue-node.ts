@@ -2,7 +2,7 @@
 import { Node } from '../../../src/main.js';
 import { openQueues, queueMachines } from '../../../src/queue/main.js';
 
-/** @param ports those of all nodes, in the order of their ids */
+/** @param ports the ports of all nodes, in the order of the node ids */
 export async function startQueueNode(
   nodeId: number,
   ports: readonly number[],

@@ -57,7 +57,7 @@ export async function startVarve(nodes: number, cleanup: Cleanup): Promise<JobSy
     startServer({ name: `varve ${id}`, command: process.execPath, args, folder: cleanup.folder() }, cleanup);
   }
   const engine = await startQueueNode(1, ports, join(cleanup.folder(), 'data'));
-  // BullMQ's lock on a job lasts as long.
+  // The time-out equals the duration of BullMQ's lock on a job.
   const { queue } = await engine.declare(QUEUE, { ackTimeoutMs: 30_000 });
   const publish = (id: number) => engine.publish([queue], { body: Buffer.from(JSON.stringify(dataOf(id))) });
   return {

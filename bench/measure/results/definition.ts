@@ -22,11 +22,11 @@ export interface SavedResult extends Findings {
   readonly commit?: string | undefined;
 }
 
-/** A program's words after `varve` or `npm run measure --`. */
+/** One command that is run to measure a table. `words` are its arguments after `varve` or `npm run measure --`. */
 export interface Run {
   readonly program: 'varve' | 'measure';
   readonly words: string;
-  /** Flags that are added for a trial, which shows in little time that the table can be made. */
+  /** Flags that are added with `--trial`, a short run that only checks that the table can be produced. */
   readonly trial: string;
   /** The flag by which the program writes its result to a file. Without one, the result is what the program prints. */
   readonly output?: '--json' | '--markdown';
@@ -38,7 +38,7 @@ export interface TableDefinition {
   readonly heading: string;
   /** How long all runs take on two idle cores. */
   readonly minutes: number;
-  /** These are installed if they are missing, and their programs are put on the path. */
+  /** The servers that the runs need. Missing ones are installed, and their programs are put on the PATH. */
   readonly servers: readonly Package[];
   readonly runs: readonly Run[];
   /** @param outputs the result of each run */

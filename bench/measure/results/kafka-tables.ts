@@ -8,7 +8,7 @@ import type { TableResult } from '../../peers/table-run.js';
 import { figure, ratioOfRounds } from './cells.js';
 import type { Findings, TableDefinition } from './definition.js';
 
-/** A load that is further than this from its fixed rate has a backlog, or is working one off. */
+/** If the measured rate differs from the offered rate by more than this fraction, a backlog is building up or being worked off. */
 const RATE_TOLERANCE = 0.05;
 const SUSTAINED_PARTITIONS = [12, 100];
 

@@ -11,7 +11,7 @@ import { say } from '../../machine/workspace.js';
 import { install } from '../../peers/install.js';
 import type { Run, SavedResult, TableDefinition } from './definition.js';
 
-/** The machine counts as idle once this share of its CPU time is unused for an interval. Earlier work gets some intervals to end. */
+/** The machine counts as idle once `share` of its CPU time is unused for one interval. The wait fails after `intervals` busy ones. */
 const IDLE = { share: 0.9, intervalMs: 2000, intervals: 30 };
 /** The commit is read before the first saved result changes the checkout. */
 const COMMIT = gitCommitOf(packageRoot());
@@ -48,8 +48,9 @@ async function untilIdle(): Promise<void> {
 }
 
 /**
- * A program of `npm run measure` exits with 1 both if it fails and if it misses a target. Its result file, which it writes last, tells
- * these apart. The benchmark writes a report even if it is interrupted, so it must exit with 0.
+ * Runs a program and returns its result. A program of `npm run measure` exits with 1 both if it fails and if it misses a target. Its result
+ * file, which it writes last, tells these apart. `varve bench` writes a report even if it is interrupted, so its result counts only if it
+ * exits with 0.
  */
 async function outputOf(run: Run, isTrial: boolean, file: string, path: string): Promise<string> {
   const program =

@@ -11,7 +11,7 @@ import type { Run, SavedResult, TableDefinition } from './definition.js';
 export const PAGE = 'docs/reference/benchmark-results.md';
 const README = 'README.md';
 const END = '<!-- end of results -->';
-/** A line of a paragraph, which ends at a space. */
+/** Matches the next line when a paragraph is wrapped: up to 140 characters, ending before a space. */
 const LINE = /(.{1,140})(?: |$)/g;
 
 const savedPath = (root: string, { name }: TableDefinition): string =>

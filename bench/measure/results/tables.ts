@@ -1,4 +1,4 @@
-/** The tables of the results page. Together they take about an hour, so a new one has to replace another. */
+/** The tables of the results page. Measuring all of them takes about an hour, so a new table has to replace an existing one. */
 import { ratio } from '../../../harness/report/format.js';
 import { median } from '../../../harness/statistics.js';
 import { VarveError } from '../../../src/errors/errors.js';

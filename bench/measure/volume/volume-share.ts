@@ -1,9 +1,9 @@
 /**
  * The share of a slow volume's throughput that goes to records, and where the rest goes.
  *
- * A journalled byte is written again by a checkpoint, and Kafka acknowledges before it writes at all, so a short run would flatter
- * both. Varve's load therefore lasts for several checkpoints, and Kafka gets as many records. For both, a run begins and ends with
- * no dirty page.
+ * Varve writes a journalled byte again at a checkpoint, and Kafka acknowledges before it writes at all, so a short run would flatter both.
+ * Varve's load therefore lasts for several checkpoints, and Kafka is sent as many records. On a real volume, dirty pages are written back
+ * before and after each run. On an emulated one, they are counted as if they had been written.
  */
 import { join } from 'node:path';
 import { count } from '../../../harness/report/format.js';
@@ -32,7 +32,7 @@ export interface VolumeResult {
   readonly kafka: { readonly version: string | undefined; readonly shares: readonly Share[] } | undefined;
 }
 
-/** Before a run, this many records make every partition create its files. */
+/** This many records are written before the measurement begins, so that every partition has created its files. */
 const LEAD_IN_RECORDS = 100_000;
 const POLL_MS = 250;
 
@@ -125,8 +125,8 @@ function report(partitions: number, records: number, first: Reading, last: Readi
 }
 
 /**
- * Gives Kafka the records of each of Varve's runs. The kernel begins to write them back only when enough pages are dirty. The volume
- * is idle until then, which it is not in a steady state, so Kafka is charged only for the time in which the volume works.
+ * Sends Kafka as many records as each of Varve's runs wrote. The kernel begins to write them back only when enough pages are dirty. The
+ * volume is idle until then, which would not happen in a steady state, so only the time in which the volume is busy counts for Kafka.
  */
 export async function measureKafka(workspace: Workspace, runs: readonly Share[]): Promise<VolumeResult['kafka']> {
   if (kafka.find() === undefined) install(kafka.server!, say);

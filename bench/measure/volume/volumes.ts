@@ -32,7 +32,7 @@ export interface BlockTraffic extends Traffic {
 
 /** What node-probe.ts answers. */
 export interface NodeReading {
-  /** The changed logs of all completed checkpoints. */
+  /** The number of changed logs that checkpoints have captured, summed over all completed checkpoints. */
   readonly checkpointedLogs: number;
   readonly emulated: (Traffic & { readonly dirtyBytes: number }) | undefined;
 }
@@ -48,7 +48,7 @@ export interface Volumes<T extends Traffic = Traffic> {
   checkpointedLogs(): Promise<number>;
 }
 
-/** The machine that preloads the probe into a node, and the way to read it. */
+/** Returns a `Machine` that starts a node with node-probe.ts preloaded, and a function that queries that probe. */
 function probeIn(folder: string, disk: 'emulated' | 'real'): { machine: Machine; read(): Promise<NodeReading> } {
   const path = join(folder, 'probe');
   const preload = `${pathToFileURL(compiled('bench/measure/volume/node-probe.js')).href}?${encodeURIComponent(path)}`;
