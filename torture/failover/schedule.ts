@@ -173,6 +173,7 @@ export const AIMS = {
       'in-flight waits for a node that is current',
       'tail waits for a node that is diverged',
       'tail waits for a node that is far behind',
+      'the leader needs a node that is longer but older',
     ],
     endings: [QUIET, ...KILLS, STOPS[0]!, VANISHING],
     leaderExits: ['stay', 'kill'],
