@@ -25,7 +25,7 @@ export type ChangeId = readonly [
   sequence: number,
   /** The lowest sequence number that the caller still awaited when it began this change. */
   firstAwaited: number,
-  /** The changes after `firstAwaited` that had failed by then. */
+  /** The sequence numbers above `firstAwaited` whose changes had already failed when this change began. */
   failed: readonly number[],
 ];
 
@@ -86,7 +86,8 @@ export function refuseSuccessor<Id>(
 
 /**
  * Checks a change's identity that has arrived over a connection.
- * @param now the upper limit for `since`. Once a table of callers had forgotten a caller with a future time, it would refuse all new ones
+ * @param now a later `since` is lowered to this time. Otherwise, after evicting a caller whose `since` is in the future, the table of
+ * callers (machine/caller-table.ts) would refuse every new caller as too old
  * @throws VarveError PROTOCOL_ERROR
  */
 export function readChangeId(value: unknown, now: number): ChangeId {

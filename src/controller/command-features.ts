@@ -83,8 +83,8 @@ export function levelOf(command: ControllerCommand): number {
 /** The commands that take a cluster from the level that has begun to the one that all nodes support, in order. */
 export function levelCommands(begunLevel: number, commonLevel: number, identity: string): LevelCommand[] {
   const due = AUTOMATIC_LEVELS.filter((level) => level > begunLevel && level <= commonLevel);
-  // In every release, the commands for levels 6 and 7 also enable the levels below, which therefore get none. Each level after 7 gets its
-  // own command, since releases 0.4.0 and 0.5.0 need that.
+  // In every release, the commands for levels 6 and 7 also enable the levels below, so those need no command of their own. In releases
+  // 0.4.0 and 0.5.0, the command for a higher level enables only that level, so no level from 7 on is skipped.
   return due
     .filter((level) => level >= Math.min(commonLevel, 7))
     .map((level) => (level === 7 ? { type: 'begin-level-7', identity } : { type: `begin-level-${level}` }));

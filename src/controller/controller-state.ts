@@ -515,8 +515,8 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     const place = { topicId, partition };
     const domains = this.#domains;
     const declined = [...new Set(domains.improvements(to).map((improvement) => improvement.to))];
-    // Balancing or replacing a node also sends reassignments. One that leaves the replicas as badly spread as they were is not a
-    // deliberate choice.
+    // Operators' commands that balance the cluster or replace a node send reassignments too, without choosing the spread. So a new set that
+    // is spread no worse than the old one, and has its size, counts as the operator's choice only if the old set did.
     const isAsBefore = to.length === from.length && !checkReplicaSet(from, to, { domains, links: () => true });
     const isDeliberate = declined.length > 0 && (!isAsBefore || this.#moves.isChosen(place, from));
     if (!this.#names.has(topicId)) this.#moves.choose({ ...place, to, declined: [] });

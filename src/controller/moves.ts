@@ -88,8 +88,8 @@ export type MoveCommand =
   | (HealingMove & { readonly type: 'end-healing' })
   | { readonly type: 'pause-healing'; readonly isPaused: boolean }
   /**
-   * A new node stops waiting for its share of the replicas. With `isServed`, it has got them. Without, it is being drained, which is how
-   * the clients of every release announce a drain.
+   * A new node stops waiting for its share of the replicas. With `isServed`, the node has received its share. Without `isServed`, the
+   * command means that the node is being drained: the clients of every release announce a drain this way.
    */
   | { readonly type: 'end-share'; readonly node: number; readonly isServed?: true };
 

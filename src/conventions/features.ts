@@ -110,13 +110,16 @@ export const FEATURES = {
 
   /** Administrative changes carry their caller's identity, by which the replicated state refuses a repeat or a stale one. */
   'change-identities': 11,
-  /** The replicated state refuses the changes of a replaced connection, and a node that returns reports when its lost clients are released. */
+  /**
+   * The replicated state refuses the changes of a replaced connection. A node that was frozen or cut off reports when it has released what
+   * its disconnected clients held.
+   */
   'connection-fences': 11,
   /** A full queue drops its oldest message, whatever its priority. */
   'shard-version-6': 11,
   /** The controller records which nodes were drained, so other empty nodes can take replicas. */
   'recorded-drains': 11,
-  /** A table's snapshots hold its pages of keys as they are. */
+  /** A table's snapshots hold its pages of keys in their in-memory format, with prefix compression. */
   'packed-tables': 11,
   /** A table's machine numbers and trims the records of streams. */
   'table-streams': 11,

@@ -33,7 +33,7 @@ export interface DiskBackend {
   readonly writeAnew: ((target: string, position: number, bytes: Uint8Array) => Promise<void>) | undefined;
   /** Runs `remove`, which deletes these files durably. Their disk space may be freed later. */
   freeGradually(targets: readonly string[], remove: () => Promise<void>): Promise<void>;
-  /** Like `files.rename`. Absent if a rename may have to wait for the file's users. */
+  /** The synchronous form of `files.rename`. A backend omits it if a rename may have to wait until the file is not in use. */
   renameSync?(from: string, to: string): void;
   allocateFile(target: string, bytes: number): Promise<void>;
   allocateFileSync(target: string, bytes: number): void;

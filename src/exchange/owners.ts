@@ -26,7 +26,8 @@ export class Owners {
     this.#environment = node.environment;
     this.#channel = node.channel('amqp-owners');
     this.#channel.serve(async (owner) => {
-      // After a stall, this node may not have noticed yet that the owner's socket is closed, so it catches up on that before it answers.
+      // After a stall, this node may not have noticed yet that the owner's socket is closed. So it answers only after it has released its
+      // disconnected clients.
       if (this.open.has(owner)) await (await openQueues(node)).whenDeparted?.();
       return this.open.has(owner);
     });

@@ -242,7 +242,10 @@ export class BrokerListener {
     });
   }
 
-  /** Whether this node keeps a shared port closed for now, since clients would wait here while other nodes on the host can serve them. */
+  /**
+   * Whether this node does not listen on a shared port for now. While it cannot serve clients, they would wait here, although other nodes
+   * that share the port could serve them.
+   */
   get #leavesClientsToOthers(): boolean {
     const { access, cluster } = this.#node;
     if (this.#sharedPort === undefined) return false;
@@ -276,7 +279,7 @@ export class BrokerListener {
 
   #whyNotReady(): string[] {
     if (this.#reopenError !== undefined) return [this.#reopenError];
-    // A node that refuses all clients is reported as not ready elsewhere, so the listener adds no reason for it.
+    // A node that refuses all clients (`Node.refusal`) already reports itself as not ready, so the listener adds no second reason.
     if (this.#sharedPort === undefined || this.#server !== undefined || this.#node.refusal !== undefined) return [];
     return [`the ${this.#host.name} listener takes no clients from its shared port until the node reaches its cluster`];
   }

@@ -44,7 +44,7 @@ const FORGOTTEN: ChangeOutcome = [
   'the change is older than those that the cluster remembers, and may have been applied: check that, and repeat it',
 ];
 
-/** How every encoded refusal begins. Its two empty strings take a byte each. */
+/** The bytes with which every encoded refusal begins. The slice cuts off the two empty strings, which are encoded as one byte each. */
 const REFUSAL_PREFIX = pack(['refused', '', '']).toString('latin1').slice(0, -2);
 
 interface Caller {
@@ -73,7 +73,7 @@ export class CallerTable {
       this.#add(name, { since, firstAwaited, outcomes: new Map(outcomes) });
   }
 
-  /** Undefined while no change has been applied, so that the snapshots of other machines stay as they are. */
+  /** Returns undefined until a change has been applied, so that a machine that gets no such changes keeps its snapshot format. */
   snapshot(): CallerSnapshot | undefined {
     if (this.#callers.size === 0 && this.#forgottenUpTo < 0) return undefined;
     const callers = Array.from(this.#callers, ([name, { since, firstAwaited, outcomes }]) => {

@@ -53,7 +53,8 @@ export function scanStep(
   visit: RecordVisitor,
   isOver?: () => boolean,
 ): number {
-  // This is asked before the read, since a batch that is too new to be verified during the read may be old enough after it.
+  // The log does not verify recently appended batches. Ask it before the read: afterwards, a batch that was read unverified may have become
+  // old enough to be reported as verified.
   const isVerifiedByLog = log.verifiesFrom?.(offset) ?? false;
   const { views, nextOffset } = log.viewsFrom(offset, maxBytes);
   if (!isVerifiedByLog) checkBatches(log, offset, views);

@@ -105,7 +105,7 @@ export class EmbeddedMachineLog implements MachineLog {
       this.#log.appendProduced(batch, 0, batch.length);
     } catch (cause) {
       if (this.#log.end === baseOffset) throw cause;
-      // The store has failed after the batch reached its segment, where the next opening may find it.
+      // The store failed after the batch was written to its segment. Reopening the store may recover the batch, so the outcome is unknown.
       throw new VarveError('OUTCOME_UNKNOWN', `${this.name}: ${(cause as Error).message}`, { cause });
     }
     this.#log.flush().then(

@@ -243,8 +243,8 @@ export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
   }
 
   /**
-   * Tells the shard that the consumer need no longer wait for the sessions of lost nodes. A consumer that has returned its messages with
-   * `#yield` would discard new deliveries, so it is resumed later, by its `reclaim`.
+   * Tells the shard that the consumer need no longer wait for the sessions of lost nodes. Nothing is sent if the consumer has returned its
+   * messages with `#yield`, since it would discard new deliveries. The `reclaim` function of that yield resumes it later.
    */
   #endWait(): void {
     if (this.#yieldedUpTo !== Infinity) this.#session.send<'resume'>(['resume', this.#id]);

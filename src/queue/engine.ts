@@ -280,8 +280,9 @@ export class Engine implements FullQueueEngine {
     const { absent } = shard;
     const sessions = options.client !== undefined && absent.mayExist ? await absent.usersOf(queue.id) : [];
     if (sessions.length === 0) return this.#consume(shard, queue, options);
-    // The consumer is added at once, and gets messages when the lost nodes' sessions have released the queue. If an exclusive consumer
-    // keeps it out, it is added after that release. A failed wait is ignored, since this node's session has then failed too.
+    // The consumer is added at once, and gets messages when the lost nodes' sessions have released the queue. If it is refused because of
+    // an exclusive consumer, it is added after that release. An error of `whenReleased` is ignored, since this node's session has then
+    // failed too.
     const released = absent.whenReleased(queue.id).catch(() => {});
     return this.#consume(shard, queue, options, { sessions, released }).catch(async (error: VarveError) => {
       if (error.code !== 'QUEUE_IN_USE') throw error;

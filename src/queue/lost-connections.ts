@@ -54,7 +54,8 @@ export class AbsentSessions {
     if (!supports(this.#node.cluster.view.featureLevel, 'shard-version-5')) return false;
     const running = this.#handle.local;
     if (running === undefined || running.machine.state.ending.size > 0) return true;
-    // A lagging replica may not know the sessions of this node's previous process. It knows them once it shows a session of this process.
+    // A lagging replica may not have the sessions of this node's previous process yet. Those precede this process's sessions in the log, so
+    // a replica that has a session of this process has applied them too.
     const isCaughtUp = running.sessions.rows.some(({ incarnation }) => incarnation === this.#node.incarnation);
     return !isCaughtUp || this.#absentIn(running).length > 0;
   }

@@ -22,7 +22,10 @@ export class RunningHandlers {
   readonly changed = new Signal();
   readonly #lifetime: Lifetime;
   readonly #isStrict: boolean;
-  /** The running handlers that count, each with the time at which it stops counting. That is Infinity until `until` first waits for it. */
+  /**
+   * The running handlers that count towards the limit, each with the time at which it stops counting. That time is Infinity, until a wait
+   * in `until` starts the handler's `PATIENCE_MS`.
+   */
   readonly #counted = new Map<HeldDelivery, number>();
 
   /**

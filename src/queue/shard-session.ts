@@ -441,7 +441,7 @@ export class ShardSession {
         await this.lifetime.pause(failures++);
       }
     }
-    // Closing would send the commands that a renewal holds into this session, which has ended.
+    // Wait for a renewal first. Closing now would send the commands that the renewal holds back into this session, which has ended.
     await this.renewal;
     void this.close();
     for (const receiver of this.receivers.values()) receiver.end('lost');

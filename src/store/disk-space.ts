@@ -37,9 +37,9 @@ const STEPS: Readonly<Record<SpaceClaim | 'journal', readonly Part[]>> = {
   unwarned: ['surplus', 'an eighth of the headroom'],
   // Once a queue or table knows that the disk is full, its appends only acknowledge, delete and move old data.
   shrinking: ['surplus', 'headroom', 'reserve'],
-  // A checkpoint that frees no space can wait, and so can a follower's long run of records with a control batch in it.
+  // Writes that can wait: a checkpoint that frees no space, and a follower's long run of records with a control batch in it.
   upkeep: ['surplus', 'reserve', 'half of the headroom'],
-  // An opening, an election, a deletion, a checkpoint that deletes files and a close all lead to free space.
+  // Writes that are needed before space can be freed: an opening, an election, a deletion, a checkpoint that deletes files, a close.
   freeing: ['surplus', 'reserve', 'headroom', 'last part'],
   // Every deletion waits behind the journal. It alone may take the space that is held for accepted appends.
   journal: ['surplus', 'reserve', 'headroom', 'last part'],
@@ -101,8 +101,8 @@ export class DiskSpace implements LogSpace {
   /** The resource whose lack has kept the reserve from growing back to its planned size. */
   #reserveLacks: Shortage = 'space';
   /**
-   * Set once an append has found the disk full: the free bytes as last measured since, or 0 until they are. More free bytes end the
-   * shortage.
+   * Undefined until an append finds the disk full. It is then 0 until the free space is measured, and afterwards the free bytes of the last
+   * measurement. The shortage ends when a measurement finds more.
    */
   #lackedAt: number | undefined;
   /** A lack of file descriptors or address space. It counts as over after a whole interval without another. */
@@ -159,8 +159,9 @@ export class DiskSpace implements LogSpace {
   }
 
   /**
-   * Whether the journal lacks space for its next file. Before it stalls, that matters only if `reserveBytes` was given, since such a
-   * reserve may be too small to pay for the file.
+   * Whether appends must be refused because the journal lacks space for its next file. A default reserve holds the journal's space for
+   * every accepted append, so with it they are refused only once the journal has stalled. A reserve of a given `reserveBytes` may be too
+   * small for the file, so with that they are refused as soon as the preallocation of the file fails.
    */
   get #isJournalShort(): boolean {
     return this.#journalSpace === 'waiting' || (this.#journalSpace === 'lacking' && this.#bounds.isReserveGiven);
@@ -171,8 +172,8 @@ export class DiskSpace implements LogSpace {
     const isCovered = !this.isSpent && this.#cover(bytes);
     if (claim === 'records' && this.headroom.isInUse) return this.#refusal('what is left is kept for emptying queues');
     if (isCovered) return undefined;
-    // A queue's or table's append is accepted without reserve if the headroom can pay for it. A deletion is always accepted, since the
-    // journal's current file may still have room for it.
+    // The reserve does not cover this append. Unless it is ordinary records, it is still accepted while some reserved space is left that
+    // `STEPS` lets it take. A deletion is always accepted, since the journal's current file may still have room for it.
     if (claim === 'freeing' || (claim !== 'records' && this.#release(claim, bytes, bytes, 'count') > 0))
       return undefined;
     if (this.#reserve.bytes < this.#wholeBytes)
@@ -304,9 +305,10 @@ export class DiskSpace implements LogSpace {
   /** @returns whether the stalled journal has got a slice */
   #lendToJournal(freeBytes: number): boolean {
     const { journalFileBytes, journalGroupMaxBytes } = this.#bounds;
-    // If all the space together is less than one journal file, the reserve is kept. Freeing it would only give it to other programs.
+    // If the free and the reserved space together are less than one journal file, the reserve is kept. Freeing it could not help the
+    // journal, and would only give the space to other programs.
     if (freeBytes + this.#reserve.bytes + this.headroom.file.bytes < journalFileBytes.min) {
-      // A segment's preallocation may have taken the space that was freed for the journal before.
+      // Free the segments' preallocated space, since it may include space that an earlier attempt freed for the journal.
       const hasFreed = this.#user!.releaseUnused();
       if (hasFreed) this.#user!.journal.retry();
       return hasFreed;
@@ -347,7 +349,10 @@ export class DiskSpace implements LogSpace {
     this.#watch();
   }
 
-  /** Gives the free space to whoever lacks it, and ends the shortages that are over. Never rejects. */
+  /**
+   * Measures the free space during a shortage, helps a stalled journal, refills the reserve, and ends the shortages that are over. Never
+   * rejects.
+   */
   async review(): Promise<void> {
     try {
       if (this.shortage !== undefined) this.#distribute((await this.#runtime.disk.freeSpace()).freeBytes);

@@ -13,8 +13,8 @@ import { JOURNAL_FILES, MIB } from './space-plan.js';
 const PARTS = 6;
 const MAX_PART_BYTES = 512 * MIB;
 /**
- * While more than `parts` times the largest headroom is free, the headroom is only a share of its logs' size, and not all of it. That is
- * enough to shrink them step by step.
+ * While the free space exceeds `parts` times the headroom's maximum size, the headroom covers only `shareOfLogs` of the size of the logs
+ * that use it, and at least `leastBytes`. That is enough to shrink those logs step by step.
  */
 const ROOMY = { parts: 8, shareOfLogs: 1 / 8, leastBytes: 6 * MIB };
 

@@ -44,8 +44,8 @@ import type { CompactionStats } from '../log/compaction-report.js';
 /** How long appends wait for a checkpoint that frees space, before they are refused. */
 const OWN_SPACE_MS = 500;
 /**
- * Without free file descriptors no checkpoint can end, so the journal only grows, and at `journalMaxBytes` even elections would wait. So
- * records, and later deletions, are refused when the journal has reached these shares of that limit.
+ * Without free file descriptors no checkpoint can finish, so the journal only grows, and at `journalMaxBytes` even elections would wait. To
+ * prevent that, records and deletions are each refused once the journal has reached their share of `journalMaxBytes`.
  */
 const LENGTHENED_SHARE = { records: 1 / 2, deletions: 3 / 4 };
 
@@ -129,7 +129,7 @@ export class Store {
   #watchedPlanBytes = 0;
   /**
    * While no descriptor is left for the journal's next file, the current one is lengthened. Records are refused once `journalledBytes`
-   * reach this, which is one largest file later.
+   * reach this value: their value when the shortage began, plus the maximum size of a journal file.
    */
   #lengthenToBytes = Infinity;
   /**
@@ -161,7 +161,7 @@ export class Store {
     disk.onShortage = (shortage) => {
       space.noteShortage(shortage);
       if (shortage === 'address-space') this.#reclaimer.needAddressSpace();
-      // Ending the wait may run appends, and this hook may be called from inside an append. So that is left to the next turn.
+      // Appends stop waiting for a checkpoint only in the next turn, since that may run them, and this hook may be called inside an append.
       if (this.#queue.journalFull) environment.nextTurn(() => this.#stopAwaitingCheckpoint());
     };
     this.sideFiles = new SideFiles(disk, this.#turns, (error) => this.#fail(error));
@@ -461,7 +461,8 @@ export class Store {
       for (const log of this.#registry.logs.values()) log.expireProducers();
       this.producerMemory.evict();
       this.#shrink();
-      // Queues and tables refuse writes on a low disk themselves, so no append would run out of space and have preallocation freed.
+      // Preallocated space is normally freed when an append finds the disk full. Queues and tables refuse writes before that happens, so it
+      // is freed here as soon as the disk is low.
       if (this.#space.headroom.level !== 'ample') this.#releaseAhead();
       const hasLeftFile = this.#plan.isAdaptive && this.#checkpointer.holdsOldFiles;
       if (this.#rollOldSegments() || !this.#checkpointer.isIdle || hasLeftFile) this.#queueCheckpoint();
@@ -497,7 +498,7 @@ export class Store {
    * @returns whether there were any
    */
   #releaseUnused(): boolean {
-    // A closing store's journal may still need the space that a segment has taken from it.
+    // A closing store frees only the active segments' preallocated space, which its journal may still need.
     if (this.#refusal !== undefined) return this.#failed === undefined && this.#releaseAhead();
     try {
       const spares = this.#plan.needsSpares ? [] : this.#plan.takeSpares(0);
@@ -512,7 +513,7 @@ export class Store {
   }
 
   /**
-   * Frees what the active segments have preallocated. They take any free space for that, even space that was just freed for the journal.
+   * Frees what the active segments have preallocated. Preallocation takes any free space, even space that was just freed for the journal.
    */
   #releaseAhead(): boolean {
     let hasFreed = false;

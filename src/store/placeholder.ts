@@ -38,7 +38,7 @@ export class Placeholder {
     return before - this.bytes;
   }
 
-  /** Makes the file hold at least `bytes`, or leaves it as it is. @returns what was lacking */
+  /** Makes the file hold at least `bytes`, or leaves it as it is. @returns the resource that was lacking; undefined on success */
   grow(bytes: number): Shortage | undefined {
     if (bytes <= this.bytes) return undefined;
     if (this.#growing !== undefined) return 'space';
@@ -51,7 +51,7 @@ export class Placeholder {
     return undefined;
   }
 
-  /** Grows towards `bytes` as far as the disk allows. @returns what was lacking for the rest */
+  /** Grows towards `bytes` as far as the disk allows. @returns the resource that was lacking; undefined if the file has reached `bytes` */
   regain(bytes: number): Shortage | undefined {
     let blocks = Math.ceil((bytes - this.bytes) / BLOCK_BYTES);
     for (; this.bytes < bytes; blocks = Math.ceil(blocks / 2)) {

@@ -33,8 +33,8 @@ const CHECKPOINT = {
 /** Appends wait for a checkpoint when the journal has this many times its share of the free space. */
 const WAIT_AT_SHARES = 2;
 /**
- * The parts of the reserve's planned size, and its limits. `shareOfData` pays for the indexes that a checkpoint writes for unsealed
- * segments.
+ * The parts of the reserve's planned size, and its limits. `shareOfData` reserves space for the indexes that a checkpoint writes for
+ * unsealed segments.
  */
 const RESERVE = { bytes: MIB, bytesPerLog: 32 * KIB, shareOfData: 1 / 64, shareOfDisk: 1 / 16, shareOfFree: 1 / 8 };
 
@@ -160,7 +160,7 @@ export class SpacePlan {
     }
     if (reserveBytes > space.wholeBytes) space.resize(reserveBytes);
     this.growAtBytes = queue.journalledBytes + Math.max(this.journalFileBytes, MIN_JOURNAL_FILE_BYTES) / 8;
-    // With fixed sizes, the free space matters only for when a checkpoint is due, which is never below 1 MiB of journal.
+    // With fixed sizes, the free space is measured only to decide when a checkpoint is due, and none is due below 1 MiB of journal.
     if (this.isAdaptive || uncoveredBytes() >= MIB) void this.#measure();
   }
 
@@ -258,7 +258,7 @@ export async function surplusJournalFiles(
   bounds: SpaceBounds,
   names: readonly string[],
 ): Promise<string[]> {
-  // An adaptive journal starts with small files again, so it keeps only two: its current and its next file.
+  // After an opening, an adaptive journal starts with small files. So only two spares are kept, to become its current and its next file.
   if (!isFixed(bounds.journalFileBytes)) return names.toSorted().slice(0, -2);
   if (names.length <= JOURNAL_FILES) return [];
   const limit = journalLimit(options, (await disk.freeSpace()).totalBytes);

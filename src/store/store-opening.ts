@@ -126,7 +126,8 @@ async function readOrFormat(
 }
 
 /**
- * Checks that the settings fit the disk, before anything is changed. Only a new store needs free space, since an existing one has its own.
+ * Checks that the settings fit the disk, before anything is changed. A new store must fit into the free space. An existing store is
+ * compared with the disk's total size, since its files already occupy their space.
  * @throws VarveError INVALID_ARGUMENT (can never fit), DISK_FULL (does not fit beside the disk's other contents)
  */
 async function checkFits(disk: Disk, path: string, bounds: SpaceBounds, isNew: boolean): Promise<void> {

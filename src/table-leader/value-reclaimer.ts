@@ -40,7 +40,10 @@ const COPY = { bytes: 128 * 1024, commands: 16 };
 const SNAPSHOT_SHARE = 1 / 4;
 /** Closing takes no snapshot if the bytes to replay are below this share of the state's memory, since replaying them is then quicker. */
 const CLOSING_SHARE = 1 / 64;
-/** A table whose writes have paused for this many rounds of `tidy` takes a snapshot, if a restart would replay this share of its memory. */
+/**
+ * A table takes a snapshot when its writes have paused for `rounds` calls of `tidy`, if the bytes that a restart would replay exceed
+ * `share` of the state's memory.
+ */
 const PAUSED = { rounds: 5, share: 1 / 4 };
 /** About the size of a snapshot, for each byte of the state's memory. */
 const ENCODED_SHARE = 1 / 2;
@@ -136,7 +139,8 @@ export class ValueReclaimer {
     this.#pause = { written, rounds: written === this.#pause.written ? this.#pause.rounds + 1 : 0 };
     const neededBytes = space.liveBytes + space.deadBytes + stateBytes + this.#segmentBytes;
     const isLarge = this.#host.log.sizeBytes > 2 * neededBytes && space.written > this.#tidiedAt;
-    // A new snapshot is asked for only if it can free something, which it cannot while the state needs records from before the last one.
+    // A new snapshot is asked for only if it lets more of the log be trimmed. It does not while the state still needs records from before
+    // the last snapshot.
     if (isLarge && this.#run === undefined && (this.#state.releaseTo() ?? Infinity) >= this.#snapshotOffset) {
       this.#tidiedAt = space.written;
       this.#isLogStale = true;
@@ -179,8 +183,8 @@ export class ValueReclaimer {
 
   /**
    * Takes a last snapshot, so that a local table reopens with nothing to replay. A program may open and close its table many times and
-   * write little, and these snapshots must not fill the log. So each counts as dead bytes, and closing waits for the copying as a writer
-   * would.
+   * write little, and these snapshots must not fill the log. So each counts as dead bytes, which makes the copying of old values due, and
+   * closing waits for that copying, after which the log can be trimmed.
    */
   async close(): Promise<void> {
     this.#isClosing = true;
@@ -245,13 +249,16 @@ export class ValueReclaimer {
   get #wantsEarlySnapshot(): boolean {
     const { space, stateBytes } = this.#state;
     const isPaused = this.#pause.rounds >= PAUSED.rounds && this.#pause.written === space.written;
-    // An early snapshot counts dead bytes through a `tick` command, which replicas of earlier releases may ignore. So all must be
-    // upgraded.
+    // `#earlySnapshot` adds its size to the dead bytes through a `tick` command, and replicas of earlier releases may ignore that size. So
+    // all nodes must be upgraded first.
     if (!isPaused || this.#isDiskLow || !this.#host.mayUpgrade('packed-tables')) return false;
     return space.written - this.snapshotAt > Math.max(PAUSED.share * stateBytes, this.#segmentBytes);
   }
 
-  /** Takes a snapshot that is not due. It counts as dead bytes, so that many of them cannot fill the log. */
+  /**
+   * Takes a snapshot before one is due. Its size is added to the dead bytes, so that many such snapshots cause reclaiming instead of
+   * filling the log.
+   */
   async #earlySnapshot(): Promise<void> {
     await this.#running.submit(['tick', Math.ceil(ENCODED_SHARE * this.#state.stateBytes)]);
     await this.#snapshot();

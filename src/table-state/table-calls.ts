@@ -287,7 +287,10 @@ const isRequest = tagged({
   fetch: [tuple(isCount, isLength, isLength, isCount)],
 });
 
-/** Writes need a session, a call of a large batch goes alone, and an append is never staged. */
+/**
+ * Checks that a request has a session exactly if it writes, that a call of a staged batch is the request's only call, and that each append
+ * fits into one call, since appends cannot be staged.
+ */
 function isConsistent([, session, calls]: CallsRequest): boolean {
   if (calls.some((call) => call[0] === 'append' && !fitsOneCall(call))) return false;
   return calls.some(isWrite) === (session !== null) && (calls.length === 1 || !calls.some(isStaging));

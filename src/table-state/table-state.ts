@@ -86,8 +86,8 @@ type Part = readonly ['head', Head] | IndexPart | HistoryPart | StagedPart;
 
 const HISTORY = { memoryShare: 1 / 16, memoryBytes: 16 * 1024 * 1024, segments: 2 };
 /**
- * One large batch or `clear` may exceed the history's memory limit by itself. So the limit is raised for `ms`, in which watches can read
- * it.
+ * One large batch or `clear` may exceed the history's memory limit by itself. So the limit is raised for `ms` after it, which gives watches
+ * time to read its changes.
  */
 const BULK_HISTORY = { memoryShare: 1 / 4, ms: 30_000 };
 const STAGED_MEMORY_SHARE = 1 / 2;

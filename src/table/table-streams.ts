@@ -88,10 +88,10 @@ export interface StreamFollowOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** What a table's handle lends to its streams. */
+/** The parts of a table's handle that `TableStreams` uses. */
 interface StreamHost<Value, TableKey, TableValue> {
   readonly encoding: { encode(value: Value): unknown; decode(bytes: Buffer): Value };
-  /** Runs a call in its place in the handle's order, with the parts of the handle as it is open then. */
+  /** Runs a call in order with the handle's other calls, once the handle is open, and passes it the handle's current reads and polls. */
   whenOpen<T>(call: (reads: PinnedReads, polls: WatchPolls) => Promise<T>): Promise<T>;
   attempt(
     conditions: readonly TableCondition<TableKey>[],

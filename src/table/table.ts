@@ -69,7 +69,10 @@ export interface TableUpdate<Key = string, Value = string> {
   readonly changes: ({ type: 'put'; key: Key; value: Value } | { type: 'del'; key: Key })[];
 }
 
-/** The option that carries the conditions of `batchIf` or an append through level's hooks and encodings, and the answer back. */
+/**
+ * The key of a private batch option. It carries an `Attempt`, for `batchIf` or an append to streams, through level's hooks and encodings.
+ * The answer is stored in the same object.
+ */
 const ATTEMPT = Symbol('attempt');
 interface Attempt {
   readonly conditions: readonly Condition[];

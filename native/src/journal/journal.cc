@@ -561,9 +561,9 @@ std::optional<Failure> Journal::roll() {
   return std::nullopt;
 }
 
-// Leaves an oversized file, so that a checkpoint can free it. The next file begins with a group without records: the old file's
-// end block then proves that the new one exists, as after any roll. Trimming waits while durable marks are unwritten,
-// because they must lead the next group.
+// Rolls to the next file if the current one is oversized, so that a checkpoint can free it. A group without records is written to the new
+// file: the old file's end block then proves that the new one exists, as after any roll. The roll is put off while durable marks are
+// unwritten, because they must come first in the next group.
 std::optional<Failure> Journal::trim() {
   if (!files_.request_fitting(file_.number + 1) || !files_.is_oversized(file_) || direct_.oldest_mark()) return std::nullopt;
   if (auto failure = roll()) return failure;

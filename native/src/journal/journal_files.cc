@@ -22,13 +22,13 @@ constexpr auto kRetryFullEvery = std::chrono::milliseconds(100);
 // behind all other writes to the device.
 constexpr int kPauseRatio = 3;
 
-// While the journal is stalled for its next file, zero-filling stops at this length and the file is used as it is. Shorter files would
-// spend too much on their fsyncs.
+// While the journal is stalled for its next file, zero-filling stops at this length and the file is used as it is. With shorter files, the
+// fsyncs that each new file needs would take too much of the time.
 constexpr uint64_t kUrgentFileBytes = uint64_t{8} << 20;
-// While groups are at least this large, new journal space is allocated but not filled with zeros, which would be one more write of it.
+// While groups are at least this large, new journal space is allocated but not filled with zeros, to avoid writing that space twice.
 constexpr uint64_t kLargeGroupBytes = uint64_t{512} << 10;
-// The most by which a journal file grows without being zero-filled. Small groups sync slowly in such space, so it must be little enough
-// for the present large groups to use it up.
+// The most by which a journal file grows without being zero-filled. Small groups sync slowly in space that was never written, so the limit
+// is low enough for the current burst of large groups to fill that space before small ones follow.
 constexpr uint64_t kUnwrittenMaxBytes = uint64_t{16} << 20;
 // A recycled file that an oversized group has lengthened by at most this much is not shortened, since the next such group would need the
 // space again.

@@ -444,7 +444,7 @@ uint64_t MappedSegment::room_ahead() {
 void MappedSegment::prepare(uint64_t from) {
   prepare_posted_.store(false, std::memory_order_release);
   const uint64_t target = std::min(prepare_target_.load(std::memory_order_acquire), allocated_bytes() + room_ahead());
-  // `release_ahead` withdraws the target, and this job must then not take the freed space back.
+  // The target is read again in each round: `release_ahead` resets it to 0, and this loop must not allocate the freed space again.
   while (allocated_bytes() < std::min(target, prepare_target_.load(std::memory_order_acquire))) {
     if (grow(std::min(target, allocated_bytes() + kMaxChunkBytes))) return;
   }

@@ -196,7 +196,8 @@ export class Broker {
   /**
    * Releases a client id. Never rejects: a failure means that the node's state machine session has ended, which releases all its client
    * ids.
-   * @param isReleased neither this connection nor an earlier one can still change the session, so the next need not guard against that
+   * @param isReleased whether neither this connection nor an earlier one can still change the MQTT session. The client's next connection
+   * then need not lock them out
    */
   async leave([client, connection]: Writer, expiryMs: number, sendsWill: boolean, isReleased: boolean): Promise<void> {
     const command = ['disconnect', client, connection, expiryMs, sendsWill] as const;
@@ -258,8 +259,8 @@ export class Broker {
     for (;;) {
       const knownStamp = Math.max(this.#lastConnection, this.handle.local?.machine.stamp ?? 0);
       if (await request.hasGivenUp()) {
-        // This command changes nothing. If the node's state machine session has expired, it fails and the retry opens a new one, which the
-        // retained messages that the client has already sent will need.
+        // This command changes nothing, and only tests the node's state machine session. If that has expired, the command fails and the
+        // retry of `#connect` opens a new session, which is needed to store the retained messages that the client has already sent.
         await this.submit(['published', client.key, 0]);
         return undefined;
       }

@@ -39,8 +39,8 @@ export interface Host {
   /** The listener's connections, each of which stays here until it has been released. */
   readonly connections: Set<MqttConnection>;
   /**
-   * The sequence number (stamp) of the last connection whose CONNECT this listener served without delay. A CONNECT that arrives afterwards
-   * was sent after that connection began, so this is its `knownStamp`: see `Writer`.
+   * The sequence number (stamp) of the last connection whose CONNECT this listener served without delay. A CONNECT that arrives later was
+   * sent after that connection began. If its client leaves before it is served, this stamp is used as the `knownStamp` of its `Writer`.
    */
   promptStamp: number;
   broker(): Promise<Broker>;
@@ -202,8 +202,8 @@ export class MqttConnection implements FrameHandler, Member {
           if (session.isBare) await broker.setBare(client, connected, false);
           session.isBare = false;
           const queue = await broker.queues.declare(client.key, connected.session, session.expiryMs === 0);
-          // A later connection that took over before the queue existed could not lock this one out of the queue, so check for a takeover
-          // now.
+          // A later connection locks earlier ones out of the session's queue, but cannot if it took over before the queue existed. So this
+          // connection checks whether it has been taken over.
           if (session.expiryMs > 0) await broker.requireCurrent(client, connected);
           return queue;
         };

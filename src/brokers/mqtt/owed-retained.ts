@@ -27,7 +27,7 @@ export class OwedRetained<Subscription> {
   readonly #connection: number;
   /** The subscriptions whose retained messages have not all been sent. */
   readonly #unsent = new Set<Subscription>();
-  /** The retained messages in flight. The key is a subscription to the message's exact topic, and the value the one it was sent for. */
+  /** The retained messages in flight. Each maps a subscription to the message's exact topic to the subscription that caused its sending. */
   readonly #inFlight = new Map<Subscription, Subscription>();
   #isChanged = false;
   #saved: Promise<void> | undefined;
@@ -39,7 +39,7 @@ export class OwedRetained<Subscription> {
   }
 
   /**
-   * Returns the subscriptions whose retained messages earlier connections have not delivered, and takes them on.
+   * Returns the subscriptions whose retained messages earlier connections have not delivered, and records that this connection owes them.
    * @param all the session's subscriptions with QoS 1
    */
   resume(all: readonly Subscription[]): readonly Subscription[] {

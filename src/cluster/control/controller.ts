@@ -378,7 +378,8 @@ export class Controller {
     if (unregistered !== undefined) throw starting(unregistered.id, 'is not registered with the controller');
     const joining = unlinked.flat().find(isJoining);
     if (joining !== undefined) throw starting(joining, 'has not reached all other nodes');
-    // Wait for a feature level that is about to begin, since it places partitions better. A small cluster has no choice of nodes anyway.
+    // If a higher feature level is about to be enabled, wait for it, since placement then gives each node fewer peers to replicate with. A
+    // cluster with at most `DEFAULT_REPLICAS` nodes need not wait, since it has no choice of nodes.
     const level = this.commonLevel;
     if (level > begunLevel && supports(level, 'few-neighbors') && known.all.length > DEFAULT_REPLICAS)
       throw new VarveError('NOT_LEADER', `the cluster is about to begin feature level ${level}: retry`);

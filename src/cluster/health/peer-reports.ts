@@ -15,7 +15,7 @@ import { type Finding, found } from '../finding.js';
 import { DataProgress, STUCK_CHECKS } from '../wire/data-progress.js';
 import type { PeerLink } from '../wire/peer-link.js';
 
-/** For how many health checks a newly connected peer counts as joining. They take about three election timeouts. */
+/** For how many health checks a newly connected peer counts as joining. This many checks take about three election timeouts. */
 const JOINING_CHECKS = 6;
 
 /** A field is missing before the first report, or if the sender's release lacks it. */

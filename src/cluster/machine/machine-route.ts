@@ -133,7 +133,8 @@ export class MachineRoute implements BatchTarget {
 
   /** Like `retry`, for any attempt. */
   repeat<T>(codes: ReadonlySet<string>, attempt: () => Promise<T>, timeoutMs = TIMEOUT_MS): Promise<T> {
-    // If this node's disk has failed, retrying is useless. Only a session's calls, which have no time limit, go on until the node stops.
+    // Once this node's disk has failed it hears of no leader, so a call with a time limit fails at once. A session's calls have no time
+    // limit, and are still retried until the node stops.
     const when = ({ code }: VarveError): boolean =>
       codes.has(code) && (this.diskFailure === undefined || timeoutMs === Number.POSITIVE_INFINITY);
     const timedOut = (cause: VarveError): VarveError =>

@@ -115,8 +115,8 @@ export class MachineSession<Machine extends AnyStateMachine = AnyStateMachine> {
   }
 
   /**
-   * Calls `submit`, and attaches `withdrawal` to the command that it submits. A retry may then send the withdrawal's substitute command
-   * instead, and return its answer.
+   * Calls `submit`, and attaches `withdrawal` to the command that it submits. If the command's client disconnects, a retry sends a no-op in
+   * the command's place, and the caller may get the no-op's answer: see machine/withdrawal.ts.
    * @internal
    */
   withdrawable<T>(withdrawal: Withdrawal, submit: () => T): T {

@@ -34,8 +34,8 @@ export function lacksVoters(state: ControllerState, { log, membership }: Replica
 
 /**
  * Chooses the five voters that an internal log with more than five keeps.
- * @param areMachinesKnown whether nodes can identify their machine on this system. The choice then waits until those with a rack have
- * registered their machine too
+ * @param areMachinesKnown whether nodes can identify their machine on this system. If so, the choice waits until each voter that has a rack
+ * has also registered its machine
  * @returns undefined until every voter has registered, or if the best five fail `checkReplicaSet`
  */
 export function votersToKeep(
@@ -78,7 +78,8 @@ function chooseFive(
   links: Links,
   { voters, staying, spare }: Record<'voters' | 'staying' | 'spare', readonly Member[]>,
 ): Member[] | undefined {
-  // The nodes' loads are left out, so that ties go to the nodes of a new cluster's first partition, which already replicate to each other.
+  // The nodes' loads are ignored. Among equally good nodes, the choice then falls on those that hold a new cluster's first partition, which
+  // already replicate to each other.
   const candidateOf = candidatesOf(state, links, new Map(), countMissingLinks(state, links));
   const describe = (members: readonly Member[]) => members.map(({ id }) => candidateOf(id));
   const five = addReplicas(describe(staying), describe(spare), MAX_INTERNAL_VOTERS, 0).map(({ id }) => id);

@@ -117,8 +117,8 @@ export class Mover {
 
   /**
    * Says why the wanted replicas would be worse than the present voters, if they would. Two voters in two racks are a misleading baseline:
-   * each of their commits reaches both racks, which no set of three in those racks can match. So two kinds of move are compared with
-   * something else.
+   * each of their commits reaches both racks, which no set of three in those racks can match. So the growth of an internal log from two
+   * voters, and a recovery, each have another baseline.
    */
   #objectionTo({ log, membership }: Replica, wanted: readonly number[]): Objection | undefined {
     const { controller, areLinked } = this.parts;
@@ -128,8 +128,8 @@ export class Mover {
       checkReplicaSet(before, wanted, { domains, links: areLinked });
     // An internal log with two voters stops the whole cluster whenever either is down, which is worse than any third voter.
     if (isInternalTopic(log.topic) && voters.length === 2 && wanted.length > 2) return check([]);
-    // A recovery may restore the replicas that the partition had before it, so it is compared with those. That is impossible after a
-    // direct takeover, whose move lists only the surviving replica.
+    // A recovery may restore the replicas that the partition had before, so the wanted set is also accepted if it is no worse than those.
+    // After a direct takeover they are unknown, since its move lists only the surviving replica.
     const { reason, from = [] } = moves.requestOf(log) ?? {};
     const objection = check(voters);
     return objection && reason === 'recovery' && from.length > 1 ? check(from) : objection;

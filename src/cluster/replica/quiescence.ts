@@ -24,8 +24,8 @@ export class Quiescence {
   }
 
   /**
-   * The followers, if they lack only the news of the latest commit, which may be put off; otherwise undefined. The commit of a control
-   * batch is never put off, since followers act on it: a deletion frees their disks.
+   * Returns the followers if they have the whole log and lack only the latest high watermark, so that sending it can be delayed; otherwise
+   * undefined. The commit of a control batch is never delayed, since followers act on it: a deletion frees their disks.
    */
   untoldFollowers(): readonly Member[] | undefined {
     return this.#core.current().untoldFollowers(this.#log.controlEnd);

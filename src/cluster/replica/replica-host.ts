@@ -7,7 +7,10 @@ import type { Member, Message, NodeId, RaftOptions, Sender } from '../../raft/ty
 import type { Replica } from './replica.js';
 import type { ReplicationBudget } from './replication-budget.js';
 
-/** The topic's settings, read each time a replica needs them. Each is required, since a missing one could allow what it must forbid. */
+/**
+ * The topic's settings, read each time a replica needs them. No method is optional, since leaving one out could silently allow an operation
+ * that the setting forbids.
+ */
 export interface ReplicaPolicy {
   /** Whether the topic has dense offsets, and every node that could lead it supports them. */
   hidesControlBatches(): boolean;
@@ -23,7 +26,7 @@ export interface ReplicaPolicy {
   /** The same after a direct takeover, whose writes wait for those replicas; otherwise 0. */
   owedReplicas(): number;
   allowsUncleanRecovery(): boolean;
-  /** Whether the topic is being restored, so that nothing else may take its offsets. */
+  /** Whether the topic is being restored. Other appends are refused meanwhile, since they would take the offsets of restored records. */
   isRestoring(): boolean;
   /** Whether a restore or a migration has filled the topic, whose records may thus be older than their segments. */
   wasRestored(): boolean;

@@ -89,8 +89,8 @@ export class ReplicaRecovery {
   }
 
   /**
-   * Ends the state of `hasLostTerms` by taking the term of a leader that a majority without this replica has confirmed. This replica may
-   * have voted in that term and forgotten it, so it records a vote and cannot give a second one.
+   * Clears `hasLostTerms` by adopting the term of a leader that a majority without this replica has confirmed. This replica may have voted
+   * in that term and forgotten it, so it records a vote, which keeps it from voting in that term again.
    */
   regainTerm(term: number, leader: NodeId): void {
     if (!this.hasLostTerms || this.#replica.stopped !== undefined) return;
@@ -140,7 +140,8 @@ export class ReplicaRecovery {
 
   /**
    * The offset from which records are lost by the election that this replica has just won; undefined if none are. A replica that leads a
-   * recovery skips the lost offsets in its provisional term, so that every new replica has the gap before anything commits.
+   * recovery skips the lost offsets already while its configuration is provisional, so that every new replica has this gap in its log
+   * before anything commits.
    */
   lossOfElection({ unclean }: Ready): number | undefined {
     if (this.#parts.core.current().term === this.#provisionalTerm) return this.#replica.policy.keptEnd();

@@ -293,8 +293,8 @@ class Planner {
     }
     const isSettled = this.#layout.slots.every((slot) => slot.source.isFixed || this.#isSound(slot));
     const isWaiting = teams.flat().some(({ id }) => this.#receivers.has(id));
-    // Below feature level 11, drains are not recorded, and an empty node that is no longer marked as new is taken for a drained one. So an
-    // empty node keeps that mark while a partition needs it for a better spread.
+    // Below feature level 11, drains are not recorded: an empty node that is not marked as new counts as drained, and gets no replicas. So
+    // an empty node stays marked as new while some partition needs it to spread its replicas over more racks or machines.
     const isDone = (id: number): boolean => !this.#wanted.has(id) || this.#holders.has(id);
     return isSettled && !isWaiting ? [...targets].filter(isDone) : [];
   }

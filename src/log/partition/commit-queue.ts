@@ -89,7 +89,10 @@ export class CommitQueue {
     this.#pendingMaxBytes = limits.pendingMaxBytes;
   }
 
-  /** Limits the pending bytes to what the disk's reserve should have to cover. Appends wait above it, even below `pendingMaxBytes`. */
+  /**
+   * Lowers the limit on pending bytes below `pendingMaxBytes`. The disk's reserve must hold journal space for all pending bytes, so this
+   * keeps the reserve from taking too much of a small disk.
+   */
   set roomBytes(bytes: number) {
     this.#pendingMaxBytes = Math.min(this.#limits.pendingMaxBytes, bytes);
     this.#admit();

@@ -179,8 +179,8 @@ export class LogAppender {
     const { endOffset, hasControl } = checkReplicated(bytes, start, end, baseOffset, lastEpoch, maxEpoch, this.#name);
     // Accept control batches even on a full disk, because they replicate the deletions that free space.
     if (hasControl) {
-      // A long run of batches is mostly ordinary records even so. It needs reserved journal space like them, or it could stall the
-      // journal.
+      // A long run consists mostly of ordinary records, even if it has a control batch. So journal space must be reserved for it, or it
+      // could stall the journal.
       if (end - start > DELETION_BYTES) this.#gate.checkSpace(end - start, true, true);
       this.#storeControl(bytes, start, end, endOffset);
     } else {
@@ -335,8 +335,8 @@ export class LogAppender {
   /** @throws VarveError DISK_FULL (nothing changed) */
   #storeBytes(bytes: Buffer, start: number, end: number, endOffset: number, origin: Origin, claim: SpaceClaim): Stored {
     const length = end - start;
-    // If no file descriptor is left for a new segment, an append that may be a deletion may exceed `segmentBytes`. On a follower, so may a
-    // long one, since the leader may have put a deletion behind it.
+    // If no file descriptor is left for a new segment, the active one may grow beyond `segmentBytes` for an append that may be a deletion.
+    // A follower allows that for a long append too, since a deletion may come after it in the leader's log.
     const mayOverflow = claim !== 'records' && (origin !== 'producer' || length <= DELETION_BYTES);
     const append = (): Stored => {
       const segment = this.#segments.roomFor(length, endOffset, this.#cursors.generation, mayOverflow);

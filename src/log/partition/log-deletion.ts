@@ -78,7 +78,7 @@ function roll({ host, segments, cursors }: LogParts): void {
   try {
     host.space.withSpace('freeing', () => segments.roll(cursors.generation));
   } catch (error) {
-    // The older segments can still be deleted, and the store's next round of retention tries again.
+    // A full disk is ignored: the older segments can be deleted without the roll, and the next round of retention tries to roll again.
     if (!isDiskFull(error)) throw error;
   }
 }

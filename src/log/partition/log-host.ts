@@ -20,11 +20,12 @@ export type DiskLevel = 'ample' | 'low' | 'short' | 'tight' | 'full';
 
 /** The store's allocator, as a log sees it. */
 export interface LogSpace {
-  /** The topics whose logs must be written to before they can shrink, and what their owners last heard about the disk. */
+  /** The topics whose logs must be written to before they can shrink, and the disk's level as last reported to their queues and tables. */
   readonly headroom: { readonly topics: ReadonlySet<string>; readonly level: DiskLevel };
   /**
-   * Calls `run`, and again with more of the reserved space while the disk is full. A DISK_FAILED fails the store.
-   * @param bytes what `run` appends
+   * Calls `run`. While it fails because the disk is full, more of the reserved space is freed and `run` is called again. If it throws
+   * DISK_FAILED, the store fails.
+   * @param bytes how many bytes `run` appends
    */
   withSpace<T>(claim: SpaceClaim, run: () => T, bytes?: number): T;
 }
@@ -122,8 +123,8 @@ export class LogGate {
     if (!this.usesHeadroom) return 'records';
     const { level } = this.#host.space.headroom;
     if (level === 'ample' || level === 'low') return 'unwarned';
-    // A table in an embedded log may take the last reserved space for a short append. It needs none for elections, and appending is its
-    // only way to delete keys.
+    // A table in an embedded log may take the last reserved space for a short append. Such a log has no elections to keep that space for,
+    // and the table can delete keys only by appending.
     return isShort && !this.#isReplicated ? 'freeing' : 'shrinking';
   }
 

@@ -101,7 +101,8 @@ export class ReadCheck {
     const bytes = segment.view(position, length);
     const scan = (endsOnly: boolean): ScanResult => scanBatches(bytes, 0, length, expected, -1, ALL_BATCHES, endsOnly);
     const first = scan(isOneEpoch);
-    // If an end has another epoch than the log, a batch is corrupted, and only the whole list shows which one is the first.
+    // The first scan may list only the first and the last batch. If either has another epoch than the log expects, some batch is corrupted,
+    // and a second scan lists them all to find the first such batch.
     const { end, validEnd, batches } = isOneEpoch && !this.#hasOneEpoch(first.batches) ? scan(false) : first;
     let next = expected;
     for (let at = 0; at < batches.length; at += SCAN_STRIDE) {

@@ -282,8 +282,8 @@ export interface ConsumeOptions extends TakeOptions {
    */
   readonly reconnect?: boolean | undefined;
   /**
-   * The most unsettled deliveries that the consumer may hold. One that has timed out or is lost counts while the promise of its
-   * `onDelivery` is pending, but delays others for at most 60 s. Default 0: no limit.
+   * The most unsettled deliveries that the consumer may hold. A delivery that has timed out or is lost still counts while the promise of
+   * its `onDelivery` is pending, but holds up further deliveries for at most 60 s. Default 0: no limit.
    */
   readonly prefetch?: number | undefined;
   /** The `RunningHandlers` that this consumer shares with earlier ones. @internal */
@@ -445,9 +445,9 @@ export interface Topology {
     guard: RequestGuard | undefined,
   ): Promise<'removed' | 'missing' | 'in-use'>;
   /**
-   * Refuses the changes of the queue's earlier connections from now on, and resolves when this node's copy has those that came before.
-   * It does nothing until all nodes are upgraded.
-   * @throws VarveError SESSION_EXPIRED if a later connection has done so
+   * Makes the topology refuse further changes from the queue's earlier client connections. Resolves when this node's copy includes the
+   * changes that they have already made. It does nothing until all nodes are upgraded.
+   * @throws VarveError SESSION_EXPIRED if a later connection has already called `fence` for the queue
    * @internal
    */
   fence?(fence: Fence): Promise<void>;

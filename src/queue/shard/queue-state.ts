@@ -401,7 +401,8 @@ export class QueueState implements HeapItem {
     const message = place === undefined ? this.#take(holder) : this.#takeAt(holder, place);
     if (message === undefined) return undefined;
     const number = this.#deliver(holder, 0, message, now);
-    // A single active consumer waits for the unsettled deliveries of others. It must not wait for a message that a remote client fetches.
+    // A single active consumer gets no messages while others hold unsettled deliveries. Marking a remote client's fetch as handed over
+    // exempts it from that rule.
     if (holder.client !== undefined) this.#markHandedOver(this.holds.get(number)!);
     return number;
   }

@@ -221,12 +221,12 @@ export class Client implements Requester {
       // so a socket that claims the id later gets a higher number.
       this.#remote = { id: JSON.stringify(this.#claimant), connection: this.#engine.topology.version! };
       this.#isSuccessor = isReconnection;
-      // Adopt the temporary destinations again with that higher number. Otherwise the late request of an abandoned socket on a slow node
-      // could still take them away.
+      // Adopt the temporary destinations again with this socket's connection number, which is higher than `versionAtStart`. Otherwise the
+      // late request of an abandoned socket on a slow node could still take them away.
       await this.#adopt(temporary, this.#remote.connection);
     };
-    // A reconnection takes the client id from the connection's other socket. If the client has given up on this socket, that other one may
-    // be the socket that it now uses.
+    // A reconnection takes the client id away from the connection's other socket. So it is dropped if the client has given up on this
+    // socket: the other socket may then be the one that the client is using.
     return isReconnection ? this.#unlessGivenUp(claim) : this.inOrder(claim);
   }
 

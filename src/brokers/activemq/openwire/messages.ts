@@ -76,10 +76,10 @@ export function toJms(wire: Structure<MessageName>): JmsMessage {
 }
 
 /**
- * Chooses the redelivery counter. The Java client has only one, since it copies the dispatch's over the message's. That counter is
- * JMSRedelivered, so it must be at least 1 after an interrupted delivery, although no attempt has failed. A transacted session that
- * allows no retry would then dead-letter the message unseen. It skips that check for a message with the property `redeliveryDelay`,
- * which ActiveMQ's redelivery plugin sets for the same purpose.
+ * Chooses the redelivery counter to send. The Java client overwrites the message's counter with the dispatch's, so one number must serve
+ * both for JMSRedelivered and as the count of failed attempts. After an interrupted delivery it must be at least 1, although no attempt has
+ * failed. A transacted session that allows no retry would then dead-letter the message unseen. To prevent that, the message gets the
+ * property `redeliveryDelay`, as from ActiveMQ's redelivery plugin, which makes the client skip its check of the retry limit.
  */
 export function outgoingOf({ sequence, redeliveries, failures }: Dispatch, message: JmsMessage): Outgoing {
   if (failures > 0 || redeliveries === 0) return { sequence, redeliveries: failures, message };

@@ -91,7 +91,7 @@ export class AmqpConnection implements FrameHandler {
   #current: Channel | undefined;
   #heardAtMs = 0;
   #sentAtMs = 0;
-  /** The last time at which this node's topology was known to be current, or the connection had no exclusive queue. See `#checkLease`. */
+  /** When `#checkLease` last found that this node's topology was current, or that the connection had no exclusive queue to lose. */
   #leasedAtMs = 0;
   #finished: Promise<void> | undefined;
   /** When `connection.close-ok` was sent. The client must close the socket first, or the Go client reports an error. */

@@ -74,9 +74,9 @@ export const pull: Handler = async (broker, client, request, budget) => {
       const [start, end] = await Promise.all([queue.bound('start'), queue.bound('end')]);
       return pulled(Status.PullOffsetMoved, offset < start ? start : Math.min(offset, end), { start, end });
     }
-    // Applications read until `maxOffset`, so it must cover all that was stored before the pull, but a page from a follower or the cache
-    // may have an older end. An empty page is safe, since only the leader gives one. So is a page that ends a long poll, which began with
-    // an empty page.
+    // Applications read until `maxOffset`, so it must cover all that was stored before the pull. A page from a follower or the cache may
+    // report an older end, so the end is fetched again. That is unnecessary for an empty page, which only the leader gives, and for a page
+    // that ends a long poll, since that poll began with an empty page.
     const mayBeStale = arrived === undefined && page.nextOffset > offset;
     const bounds = { start: page.start, end: mayBeStale ? await queue.endAfter(page) : page.end };
     const number = queue.number ?? (await broker.groups.numberOf(queue));

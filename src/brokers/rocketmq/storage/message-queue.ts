@@ -214,8 +214,9 @@ export class MessageQueue {
   }
 
   /**
-   * The queue's present end, for a page that may have come from a follower or from the cache. On the leader, a read finds it without the
-   * round of heartbeats that `bound` costs. Other nodes use `bound`, since their read would fetch a whole batch over the network.
+   * Returns the queue's present end, since a page from a follower or from the cache may report an older one. The leader learns the end from
+   * a local read, which avoids the round of heartbeats that `bound` needs. Other nodes use `bound`, since their read would fetch a whole
+   * batch over the network.
    */
   async endAfter({ end }: Page): Promise<number> {
     if (this.partition.leader !== this.#node.options.nodeId) return this.bound('end');
