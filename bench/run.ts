@@ -65,7 +65,7 @@ function stepsLeft(plan: BenchPlan, findings: Findings, planned: readonly Strike
 
 class Run {
   readonly #run: RunState;
-  /** The faults of nodes, without those that compare batching. */
+  /** The planned node faults. Those that compare batching settings are not included, since they depend on the workload advice. */
   readonly #planned: readonly Strike[];
   readonly #clusters: Clusters;
   readonly #single: SingleProducer;
@@ -106,7 +106,10 @@ class Run {
     return run.result();
   }
 
-  /** Measures what acks and flush cost and lose. The table is shown after one round and the most telling faults, and again when it is whole. */
+  /**
+   * Measures the main table: the speed of each acks and flush setting, and the records that it loses in faults. The table is shown early,
+   * after one round and the faults of `firstStrikes`, and again when it is complete.
+   */
   async #mainTable(): Promise<void> {
     const run = this.#run;
     const { plan, findings } = run;
@@ -117,7 +120,7 @@ class Run {
     run.save();
     const first = firstStrikes(this.#planned).length;
     const showFirst = (): void => {
-      // A table with many settings has used most of its minute by the end of the first fault.
+      // With three early faults, the table is also shown after the first: a run with so many settings has taken most of a minute by then.
       if (findings.strikesDone === first || (findings.strikesDone === 1 && first > 2)) run.publish('main');
     };
     showFirst();

@@ -30,7 +30,7 @@ export type Verdict = 'slower' | 'faster' | 'not distinguishable';
 export interface ComparedCell extends Estimate {
   readonly settings: CellSettings;
   readonly load: LoadName;
-  /** Whether an emulated link capped both runs, so that a slowdown shows only once it exceeds their headroom. */
+  /** Whether the network was the bottleneck in both runs. Slower code then goes unnoticed for as long as it can still fill the link. */
   readonly isLinkFull: boolean;
   readonly verdict: Verdict;
 }
@@ -66,9 +66,9 @@ export function comparedName({ settings, load }: Pick<ComparedCell, 'settings' |
 export function comparable(result: BenchResult): SettingMeasurement[] {
   const { plan } = result;
   const counts = ({ load, settings }: SettingMeasurement): boolean => {
-    // One write with acks=0 waits for nothing, so its rate is that of the machine.
+    // A single writer with acks=0 waits for no reply, so its rate measures the machine and not the build.
     if (load === 'one-write') return settings.acks !== 0;
-    // The other peak rates of a short run have one brief round, which only verifies records.
+    // In a short run, only the peak rate of `gateCell` counts. The other settings have one brief round, which only verifies records.
     return load !== 'peak' || showsCellRates(plan) || cellName(settings) === cellName(gateCell(plan));
   };
   return speedsOf(result).filter((one) => counts(one) && reached(one).size > 0);
@@ -88,12 +88,13 @@ export function compareResults(base: BenchResult, next: BenchResult, tolerance: 
   const isComparable = ({ settings: { acks, batch } }: SettingMeasurement): boolean =>
     acks !== 'all' || batch !== 'record' || !base.lightLoads === !next.lightLoads;
   const { pairs, unmatched } = paired(comparable(base).filter(isComparable), comparable(next));
-  // Each load has its own noise, and a full link has almost none.
+  // Noise is estimated separately for each load, and for network-bound cells, whose rates hardly vary.
   const noiseOf = ({ load, isLinkFull }: Pair) =>
     pooledNoise(
       pairs.filter((one) => one.load === load && one.isLinkFull === isLinkFull).flatMap((one) => [one.base, one.next]),
     );
-  // The loads share the significance level equally, so that the one peak rate of a short run does not drown among its emulated rates.
+  // Each load gets an equal share of the significance level, and its cells are corrected among themselves. Otherwise the correction for a
+  // short run's many emulated rates would hide a slowdown of its single peak rate.
   const byLoad = groupBy(pairs, ({ load }) => load);
   const cells = byLoad.flatMap((some) => {
     const estimates = some.map((pair) => compareSamples(pair.next, pair.base, noiseOf(pair)));

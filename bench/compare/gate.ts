@@ -4,7 +4,7 @@ import type { Estimate } from '../../harness/statistics.js';
 export const EXIT_SLOWER = 1;
 export const EXIT_CANNOT_TELL = 3;
 
-/** An interval that reaches below this share of its ratio could hide a slowdown of a third. */
+/** A confidence interval whose lower end is below this fraction of the estimated ratio is wide enough to hide a slowdown of a third. */
 const WIDE_SHARE = 2 / 3;
 /** A ratio below this is too low to pass, even if the rounds are too few to make it significant. */
 const SUSPECT_RATIO = 0.75;

@@ -112,5 +112,5 @@ const loads: JobsLoad[] = [];
 for (const concurrency of CONCURRENCIES) loads.push(await compare(systems, concurrency));
 const result: JobsResult = { peer: `BullMQ ${BULLMQ_VERSION}`, roundMs, loads };
 if (json !== undefined) writeOutput(json, jsonText(result));
-// The workers' nodes run in this process, and end with it. So do the servers.
+// The nodes inside this process would keep it alive. Exiting ends them, and makes `cleanup` kill the servers in other processes.
 process.exit();

@@ -20,7 +20,7 @@ const REQUEST_RECORDS = 250;
 const CALLS = { reads: 20_000, readers: 16, appends: 20_000, writers: 64, races: 200 };
 /** A phase of reads or appends begins no call after this long, and reports the cost of those that it has made. */
 const PHASE_MS = 10_000;
-/** NATS compacts its blocks every two minutes. */
+/** The wait for disk space to be freed after a deletion. It exceeds two minutes, the interval at which NATS compacts its blocks. */
 const RECLAIM = { pollMs: 5000, maxMs: 140_000 };
 const START_MS = 300_000;
 const TICKS_PER_SECOND = 100;
@@ -59,7 +59,7 @@ export async function measure(system: System, options: RoundOptions, cleanup: Cl
       }
     }
   };
-  // Redis rewrites its file in a child process.
+  // Costs are summed over all of the server's processes, since Redis rewrites its append-only file in a child process.
   const sumOf = (read: (pid: number) => number): number => server.pids.reduce((sum, pid) => sum + read(pid), 0);
   const cpuS = (): number => sumOf((pid) => processStat(pid)?.cpuTicks ?? 0) / TICKS_PER_SECOND;
   const cpuUsPerCall = async (work: () => Promise<number>): Promise<string> => {
@@ -107,7 +107,7 @@ async function phase(count: number, width: number, call: (i: number) => Promise<
   return made;
 }
 
-/** Waits until the disk use is below a mark and has stopped changing, or gives up. */
+/** Returns the disk use once it is below `belowMib` and has stopped changing, or else after `RECLAIM.maxMs`. */
 async function settledDiskMib(data: string, belowMib: number): Promise<number> {
   let last = 0;
   for (let waitedMs = 0; ; waitedMs += RECLAIM.pollMs) {
@@ -150,7 +150,9 @@ class Load {
     return phase(CALLS.reads, CALLS.readers, () => this.check(random.below(this.#streams)));
   }
 
-  /** Appends once to each of some streams. Exactly one of the rivals for a stream must win. */
+  /**
+   * Appends one record to each of `count` streams. Each gets `rivals` concurrent conditional appends, of which exactly one must succeed.
+   */
   append(from: number, count: number, rivals: number): Promise<number> {
     return phase(count, CALLS.writers, async (i) => {
       const stream = this.#scattered(from + i);

@@ -16,7 +16,7 @@ const REWRITE_POLL_MS = 100;
 
 export interface NewRecord {
   readonly stream: string;
-  /** From 1. */
+  /** The record's position in its stream, counted from 1. */
   readonly number: number;
   readonly value: Buffer;
 }
@@ -29,7 +29,10 @@ export interface StreamsClient {
   appendIf(stream: string, token: number, value: Buffer): Promise<number | false>;
   /** @param most no less than the stream's length */
   read(stream: string, most: number): Promise<Buffer[]>;
-  /** Deletes these streams, which are all that begin with the digit, and asks for their space if that is needed. */
+  /**
+   * Deletes `streams`, which are all the streams whose names begin with `digit`. A server that does not free their disk space by itself is
+   * asked to do so.
+   */
   remove(digit: number, streams: readonly string[]): Promise<unknown>;
   close(): unknown;
 }
@@ -91,7 +94,7 @@ export function redis(): System {
           for (const [error] of (await batch.exec())!) if (error) throw error;
           return records.map(({ number }) => number);
         },
-        // An explicit id must exceed the last one. That refuses a stale writer, though not one that skips a number.
+        // Redis refuses an entry id that does not exceed the stream's last one. So a stale token fails, but one that is too high does not.
         appendIf: (stream, token, value) =>
           link.xadd(stream, `0-${token + 1}`, 'v', value).then(
             () => token + 1,
@@ -101,7 +104,8 @@ export function redis(): System {
         async remove(digit, streams) {
           await Promise.all(streams.map((stream) => link.del(stream)));
           if (digit < 9) return;
-          // Redis refuses a rewrite beside one of its own, which may still have the deleted streams.
+          // Redis refuses BGREWRITEAOF during an automatic rewrite. That rewrite is not enough, since it may still copy the deleted
+          // streams.
           while ((await link.info('persistence')).includes('aof_rewrite_in_progress:1')) await delay(REWRITE_POLL_MS);
           await link.bgrewriteaof();
         },

@@ -27,7 +27,9 @@ export function environmentLabel(name: EnvironmentName = 'local'): string {
   return name === 'local' ? name : `${name} (emulated)`;
 }
 
-/** An emulated environment's limits. Those of `cloud` are the baselines of the instance and the volume that the text names. */
+/**
+ * Describes an emulated environment's limits. For `cloud` it also names the AWS instance and volume whose baseline performance they are.
+ */
 export function hardwareText(name: EnvironmentName | undefined, limits: Limits): string {
   return name === 'cloud' ? `like AWS's m7g.large with a gp3 volume (${limitsText(limits)})` : limitsText(limits);
 }

@@ -12,16 +12,19 @@ import {
   showsCellRates,
 } from './plan.js';
 
-/** With a noise of 15 % in each round, this many find a slowdown of a third. Each takes about 1.5 s. */
+/** The rounds that `compare` needs to detect a slowdown of a third, if rates vary by 15 % between rounds. Each takes about 1.5 s. */
 export const GATE_ROUNDS = 6;
 
-/** The safest setting, without emulation if the run has that. */
+/** The setting whose peak rate gets `GATE_ROUNDS` rounds: the safest one, in the environment without emulation if the run has one. */
 export function gateCell(plan: BenchPlan): CellSettings {
   const references = referencesOf(plan);
   return references.find(({ environment }) => environment === undefined) ?? references[0]!;
 }
 
-/** The steps of each round after the first. A run of the main table alone has no time for them, and the user's cluster is spared them. */
+/**
+ * The steps that measure `gateCell` and its baseline in each round after the first. There are none if the run prints all peak rates anyway,
+ * if it measures only the main table and so has no time for them, or if they would put more load on the user's own cluster.
+ */
 export function gateSteps(plan: BenchPlan): PlanStep[] {
   if (showsCellRates(plan) || plan.mainTableOnly || remoteOf(plan)) return [];
   const cell = gateCell(plan);

@@ -89,11 +89,12 @@ export function planFrom(flags: BenchFlags, remote?: RemoteKind): BenchPlan {
   const ownWindow = Math.min(base.window, Math.max(PRESETS.default.window, Math.floor(WINDOW_BYTES / largest)));
   const windowWithin = (bytes: number): number =>
     Math.floor(bytes / largest / Math.max(...(producers ?? [base.producers])));
-  // Five compressed batches hold far more records than a preset's window.
+  // A preset's window is too small for Kafka's producer, whose five in-flight batches hold far more records if they are compressed.
   const kafkaWindow = remote === 'kafka' ? Math.min(MAX_WINDOW, windowWithin(KAFKA_BUFFER_BYTES)) : 0;
   const window = Math.min(Math.max(ownWindow, kafkaWindow), windowWithin(MAX_IN_FLIGHT_BYTES));
   const lightLoads = flags.curves !== false && flags.rate === undefined && base.lightLoads === true;
-  // Named settings filter a short run. Only where it ranks nothing do named batch sizes and codecs need cells of their own.
+  // Flags that name settings only narrow a short (`oneChange`) run, which compares batch sizes and codecs in its rankings. Without light
+  // loads it has no rankings, so --batch or --compression then makes it measure the matrix of settings instead.
   const isOneChange = oneChange && (lightLoads || (flags.batch ?? flags.compression) === undefined);
   const plan: BenchPlan = {
     ...base,
@@ -142,7 +143,7 @@ export function planFrom(flags: BenchFlags, remote?: RemoteKind): BenchPlan {
   };
 }
 
-/** Whether the flags name acks or flush values, and ask for nothing that the table of those two lacks. */
+/** Whether to run only the table of acks and flush (`MAIN_TABLE`): --acks or --flush is given, and no flag needs more than that table. */
 function asksForMainTable(flags: BenchFlags): boolean {
   const ofLongRuns = [
     'preset',

@@ -47,7 +47,7 @@ export interface MatrixSettings {
   readonly environments?: readonly BenchEnvironment[];
   /** Measures only the acks and flush settings of `durabilitiesOf`, at one batch size and codec. */
   readonly oneChange?: boolean;
-  /** Limits a one-change run to the table of acks and flush, which then has every combination of the two. */
+  /** Limits a run with `oneChange` to the main table, which compares acks and flush settings. It then has every combination of the two. */
   readonly mainTableOnly?: boolean;
 }
 
@@ -203,7 +203,7 @@ export const PRESETS: Readonly<Record<PresetName, Omit<BenchPlan, 'preset'> & { 
 /** The default `batch.size` of Kafka's Java client. */
 export const SMALL_BATCH_BYTES = 16 * 1024;
 
-/** What --acks or --flush alone runs: the first table of the preset start, for the values that they name. */
+/** The plan for --acks or --flush without a preset: only the main table of the preset `start`, for the values that those flags name. */
 export const MAIN_TABLE: (typeof PRESETS)[PresetName] = {
   ...PRESETS.start,
   mainTableOnly: true,
@@ -321,7 +321,8 @@ export function cellsOf(matrix: MatrixSettings): CellSettings[] {
     durabilitiesOf(matrix, reference).some((one) => one.acks === acks && one.flush === flush);
   const all = crossed(matrix);
   if (!matrix.oneChange) return inEnvironments(matrix, all);
-  // A cluster of the user's has no time budget, so its JSON also has every batch size and codec, after the settings of the main table.
+  // A run against the user's own cluster has no time budget. So after the settings of the main table, it also measures every batch size and
+  // codec for the JSON result.
   const isOfBatching = (cell: CellSettings): boolean =>
     !isOneChange(cell) && cell.acks === reference.acks && cell.flush === reference.flush;
   return inEnvironments(matrix, [...all.filter(isOneChange), ...(remoteOf(matrix) ? all.filter(isOfBatching) : [])]);

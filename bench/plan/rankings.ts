@@ -13,7 +13,7 @@ import {
   SMALL_BATCH_BYTES,
 } from './plan.js';
 
-/** A run measures at least `min` rounds, and the others with the time that it has left at its end. */
+/** A run always measures `min` rounds of the rankings. It adds more at its end, up to `max` in all, while its time budget lasts. */
 export const RANKING_ROUNDS = { min: 2, max: 4 };
 /** Even a single core compresses enough to fill this link. */
 const NARROW_LINK_MBPS = 50;

@@ -93,7 +93,10 @@ export function strikesOf(plan: BenchPlan): Strike[] {
   return plan.oneChange ? [...new Set([...firstStrikes(sorted), ...sorted])] : sorted;
 }
 
-/** The fault tests of the main table's first version: what acks risks, and the power cut of the safest and of the weakest flush mode. */
+/**
+ * The fault tests that run first, so that the main table can be shown early: an isolated leader, which shows what acks below 'all' can
+ * lose, and a power cut of all nodes with the safest flush mode and with flush=none.
+ */
 export function firstStrikes(strikes: readonly Strike[]): Strike[] {
   const of = (fault: Fault): Strike[] => strikes.filter((one) => one.fault === fault && one.rate === 'high');
   const powerCuts = of('power-all');

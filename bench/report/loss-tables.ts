@@ -120,7 +120,7 @@ function markedText(fault: FaultMeasurement): string {
   return lostText(fault) + atOtherRate(fault, 'high') + (fault.wasOffline ? OFFLINE : '');
 }
 
-/** What each way of batching lost. Empty unless the run has advice for a workload. */
+/** The records that faults lost with each combination of linger, batch size and codec. Empty unless the run has advice for a workload. */
 export function riskTables(result: Report): TextTable[] {
   const { measurements } = result;
   const batching = ({ settings: { lingerMs, batch, compression } }: Measurement): string =>

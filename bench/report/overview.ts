@@ -107,7 +107,7 @@ function durabilityTable(result: Report): TextTable {
   return { ...besideLosses(result, settings, columns), leftColumns: 2, note: noteOf(result, settings) };
 }
 
-/** The rates of the undisturbed rounds. */
+/** The rates of the rounds that neither a slow disk nor other programs disturbed, or of all rounds if each was disturbed. */
 function ratesOf({ rounds }: Measurement): number[] {
   return valuesOf({ rounds: quotable(rounds) }, 'recordsPerSecond');
 }

@@ -1,4 +1,4 @@
-/** The result as text for a terminal: 80 columns for the main tables and the answers, and 100 for the details of a long run. */
+/** The result as text for a terminal: 80 columns for the main tables and the recommendations, and 100 for the details of a long run. */
 import { plainTable } from '../../harness/report/table.js';
 import { printableLines } from '../../src/input/terminal-text.js';
 import type { ClientName, SettingsBlock } from '../clients/client-settings.js';

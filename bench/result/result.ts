@@ -361,5 +361,5 @@ export interface BenchResult {
   readonly advice: readonly string[];
 }
 
-/** A result before the answers are derived from it. */
+/** A result without the recommendations and client settings, which are derived from its other fields. */
 export type UnansweredResult = Omit<BenchResult, 'advice' | 'recommendation' | 'answers' | 'clientSettings'>;

@@ -35,7 +35,10 @@ function hasRisksLeft({ workload, survival }: BenchPlan, { batchingRisks }: Find
   return workload !== undefined && survival !== 'none' && batchingRisks === undefined;
 }
 
-/** Kills producers and flips bytes. @returns the faults of nodes that the same settings get */
+/**
+ * Measures what several batching settings lose if a producer is killed or a stored byte is corrupted.
+ * @returns the node faults to inject with the same settings
+ */
 export async function measureBatchingRisks({
   options,
   plan,
@@ -97,7 +100,7 @@ async function inject(run: RunState, test: SurvivalTest, strike: PacedStrike, le
   progress.begin(name);
   const payload = rate === 'moderate' ? run.records.stated!.payload : undefined;
   const sources = (): RecordSource[] => cells.map(({ recordBytes }) => run.nextSource(recordBytes, payload));
-  // A ranked run injects its faults first, and has most of its other parts left.
+  // Another attempt must leave time for the rest of the run. A run with rankings injects its faults first, so most other parts remain.
   const hasTime = (): boolean => run.hasTime(isRanked(run.plan) ? progress.secondsLeft : left * STRIKE_SECONDS);
   const { results, warnings } = await attemptStrike(strike, (attempt) => test.run(attempt, sources()), hasTime);
   findings.warnings.push(...warnings);

@@ -88,7 +88,7 @@ export class PeakRounds {
       if (plan.extraRounds) await this.#extraRounds(round, run.elapsed + spare / (left + 1));
       findings.endRound(readings);
       run.save();
-      // Without light loads, the table has nothing to show until its rates have a range.
+      // Without light loads, the main table has only peak rates. It shows them as ranges, so it is first printed after the second round.
       if (round === 1 && left > 0 && !plan.lightLoads) run.publish('main');
       began = run.elapsed;
       return (

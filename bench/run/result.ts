@@ -1,4 +1,4 @@
-/** Makes a result of a run's findings: it adds the summaries, the checks, the list of measurements and the answers. */
+/** Builds a run's result from its findings, by adding the summaries, the checks, the list of measurements and the recommendations. */
 import { median } from '../../harness/statistics.js';
 import { floorOf, showsCellRates } from '../plan/plan.js';
 import { adviceFor } from '../report/advice.js';
@@ -47,7 +47,7 @@ export function resultOf(facts: RunFacts, findings: Findings, distortions: reado
     ...impossibleFigures({ plan, cells, lightLoads }),
   ];
   const warnings = [...(unfinished ? [UNFINISHED] : []), ...findings.warnings];
-  // These warn of single rounds' rates, which a short run does not show. Its tables state their own spread.
+  // A short run omits the warnings about disturbed rounds, since it does not show those rounds' rates. Its tables state their own spread.
   if (showsCellRates(plan)) warnings.push(...notes.warnings);
   const result: UnansweredResult = {
     schema: RESULT_SCHEMA,

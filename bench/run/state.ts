@@ -72,7 +72,8 @@ export class RunState {
 
   publish(tables: TablesToShow): void {
     if (tables !== 'none') this.progress.close();
-    // The findings go on changing, and an interrupt kills the nodes, so the report of an interrupted run needs its own copy.
+    // An interrupted run reports the last published result. That must be a copy, since the findings go on changing, even after the
+    // interrupt has killed the nodes.
     this.options.publish(structuredClone(this.result(true)), tables);
   }
 

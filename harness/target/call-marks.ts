@@ -54,8 +54,8 @@ export function framesOf(stack = ''): string[] {
     const where = `${relative('', file)}:${line}`;
     frames.push(name ? `${name} (${where})` : where);
   }
-  // Frames of wrapper libraries are dropped, or they could use up the limit. The innermost frames always stay, since earlier releases
-  // named findings after them and users may have accepted those names.
+  // Frames of libraries that wrap node:fs are dropped, since they could use up `FRAMES_MAX`. The innermost frames always stay: earlier
+  // releases named findings after them, and users may have listed those names as accepted findings.
   return frames.filter((frame, i) => i < SITE_FRAMES || !isWrapper(frame)).slice(0, FRAMES_MAX);
 }
 

@@ -72,8 +72,8 @@ async function declareRoute(channel: AmqpChannel, name: string): Promise<void> {
 
 /**
  * A client gives up on a destructive request to the stalled node, and rebuilds its route through another node. The old request must not
- * destroy the new route, even if the old socket stays open. Only after a purge must the client close it, since the queue is still the
- * same.
+ * destroy the new route, even if the old socket stays open. A purge is the exception: the client must close the old socket, since the
+ * rebuilt route has the same queue, which a late purge would empty.
  */
 const rebuiltRoute: Scene = async (client, stall) => {
   const { name, random } = client;

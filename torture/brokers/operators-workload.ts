@@ -26,7 +26,7 @@ import { checkRegister, type RegisterCall } from './register-history.js';
 import type { Workload, WorkloadFactory, World } from './workloads.js';
 
 const OPERATORS = 14;
-/** The workload begins new rounds until this time even if the run is shorter, since one long stall could take up a whole short run. */
+/** The workload begins new rounds for at least this long, even in a shorter run, which one long stall could otherwise take up entirely. */
 const LEAST_MS = 30_000;
 /**
  * The lengths of stalls, chosen to fall on both sides of the time-outs of an election, a session, a client's attempt and a node's retries.
@@ -104,7 +104,7 @@ class OperatorsWorkload implements Workload {
     const world = this.#world;
     const settings = operators.map(() => world.random.pick(SETTINGS));
     const victim = world.random.pick(world.nodeIds);
-    // These changes also open the lasting clients' connections, and create the topics that the groups need.
+    // These changes before the stall also connect each `Operator.lasting` client, and create the internal topics for consumer groups.
     await Promise.all(operators.map((operator, i) => this.#change(operator, settings[i]!, victim)));
     for (const operator of operators) {
       operator.idle?.close();

@@ -19,8 +19,8 @@ export const ALONE_MS = 3000;
 const PROBE_WAITS_MS = [20, 60, 200];
 const PROBES_PER_NODE = 3;
 /**
- * If no leader was found in this many first rounds, the player assumes that it cannot recognize records in the broker's files, and
- * guesses.
+ * If probing finds no leader in this many rounds and has never found one, the player assumes that it cannot recognize records in the
+ * broker's files. It then stops probing, and guesses which node leads.
  */
 const BLIND_ROUNDS_MAX = 2;
 const IN_FLIGHT_MS = 100;
@@ -73,7 +73,8 @@ export interface Played {
   readonly steps: readonly PlayedStep[];
   readonly notTried: ReadonlySet<string>;
   /**
-   * The time-out's message, if a majority did not work while the other nodes were away. That is no failure, since no target promises it.
+   * The message of the time-out, if a majority did not acknowledge records while the other nodes were away. The run does not fail for that,
+   * since no target promises to stay available with only a majority.
    */
   readonly whyNoMajority: string | undefined;
 }

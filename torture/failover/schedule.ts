@@ -46,7 +46,10 @@ export interface Round {
   readonly headStart: 'none' | 'alone' | 'overdue';
   /** The role of the expected leader. The player gives it to whichever member turns out to lead. */
   readonly leader: number;
-  /** Whether the round goes on after one acknowledgement, although a returning node may still be recovering or catching up. */
+  /**
+   * Whether the round waits for only one member to acknowledge a record, instead of all. It may then end while a returning node is still
+   * recovering or catching up.
+   */
   readonly isHurried: boolean;
   /**
    * Whether the members' consumers read all of the schedule's records again in this round. A check only at the end could miss a loss that
@@ -76,7 +79,10 @@ interface Aim {
   readonly records: readonly number[];
   /** Whether a round now and then stores `FAR_RECORDS`. */
   readonly hasLags?: boolean;
-  /** Whether no round may be hurried (`Round.isHurried`). That could kill a node while strace attaches, and leave a gap in the trace. */
+  /**
+   * Whether to forbid rounds that do not wait for their returning nodes (`Round.isHurried`). Such a round could kill a node while strace
+   * attaches to it, and leave a gap in the trace.
+   */
   readonly isPatient?: boolean;
 }
 
@@ -189,7 +195,10 @@ export type AimName = keyof typeof AIMS;
 interface Replica {
   exit: Exit;
   roundsAway: number;
-  /** How often the player has waited for some seconds since this node's last sends. The node's clients give up after a few such waits. */
+  /**
+   * How many waits of several seconds (`waitsOf`) the schedule has had since records were last sent to this node. After a few of them, the
+   * node's clients have given up on their unanswered sends.
+   */
   waits: number;
   /** How many sends to this node were still unanswered when its last round ended. */
   unanswered: number;
@@ -277,7 +286,7 @@ class Forecast {
   draw(aim: Aim, random: Prng): Round {
     const replicas = this.#replicas;
     const roles = replicas.map((_, role) => role);
-    // All nodes run before the first round, but only role 0 is counted, so that this round too can be a bare majority.
+    // All nodes run before the first round, but only role 0 counts as running, so that this round too can have just a majority as members.
     const running = roles.filter((role) => replicas[role]!.exit === 'stay' && (this.#last !== undefined || role === 0));
     const outsider = this.#last && running.length > 0 && random.chance(0.35) ? random.pick(running) : undefined;
     const members = running.filter((role) => role !== outsider);
@@ -290,8 +299,9 @@ class Forecast {
     const away = roles.filter((role) => !running.includes(role)).map((role) => ({ role, turn: turnOf(role) }));
     for (const { role } of away.sort((a, b) => a.turn - b.turn)) if (members.length < size) members.push(role);
     const isLag = aim.hasLags && random.chance(0.1);
-    // A round may write no records only if its winner is known, since probing a follower to find the leader would commit a record. With a
-    // paused member the winner is unknown: on waking, it reads all that has reached its sockets, so its log may be longer than expected.
+    // A round may write no records only if its election's winner is known, since probing a follower to find the leader would commit a
+    // record. A paused member makes the winner unknown: on waking it reads all that has reached its sockets, so its log may be longer than
+    // expected.
     const isAnyPaused = members.some((role) => replicas[role]!.exit === 'pause');
     const isWinnerKnown = !isAnyRunning && !isAnyPaused && this.#fittestOf(members) === members[0];
     const records = isLag ? FAR_RECORDS : random.pick(aim.records) || Number(!isWinnerKnown);
@@ -304,7 +314,8 @@ class Forecast {
     const leaderExit = forcedExitOf(ending, records) ?? random.pick(aim.leaderExits);
     const isAnyReturning = members.some((role) => replicas[role]!.exit !== 'stay');
     const isHandover = outsider !== undefined && isAnyReturning && this.#hasLeader && random.chance(0.6);
-    // A round that ends with a graceful stop is never hurried, since a program need not handle the stop signal while it is still starting.
+    // A round that ends with a graceful stop always waits for its returning nodes, since a program need not handle the stop signal while it
+    // is still starting.
     const mayHurry = isAnyReturning && 2 * running.length > roles.length && leaderExit !== 'stop' && !aim.isPatient;
     const outsidersExits = aim.leaderExits.filter((exit) => exit !== 'stay' && exit !== 'stop');
     return {
@@ -325,8 +336,8 @@ class Forecast {
   }
 
   /**
-   * Whether the winner of a round's election is uncertain, because more members are up to date than every majority must include. The roles
-   * may then go to other nodes than expected.
+   * Whether the winner of a round's election is uncertain, because more members have all committed records than the minimum that any
+   * majority has: one, or two if the cluster's size is even. The roles may then go to other nodes than expected.
    */
   #isOpen({ members, leader }: Round): boolean {
     if (this.#hasLeader && leader === this.#last?.leader) return false;
@@ -348,7 +359,7 @@ class Forecast {
     const { members, outsidersExit, isHandover, isHurried } = round;
     const outsider = this.#replicas.find(({ exit }, role) => exit === 'stay' && !members.includes(role));
     const returning = members.map((role) => this.#replicas[role]!).filter(({ exit }) => exit !== 'stay');
-    // A hurried round may end before a returning node has done anything.
+    // A round that does not wait for its returning nodes may end before they have done anything, so it counts for no other situation.
     if (isHurried) return returning.map(({ exit }) => [`a round does not wait for a return from a ${exit}`, 3]);
     if (outsider === undefined)
       return [...this.#successionsOf(round, this.#last), ...this.#returnsOf(round, returning)];
@@ -409,7 +420,8 @@ class Forecast {
       found.push([`the leader needs a node that is ${standing}`, 4]);
       if (ending.moment !== 'acknowledged') found.push([`${ending.moment} waits for a node that is ${standing}`, 4]);
     }
-    // A head start after a pause is a situation of its own: a leader that wakes up does not campaign, but acts as if it still led.
+    // Resuming a paused node before the others is a different situation from restarting one first: a leader that wakes up does not
+    // campaign, but acts as if it still led.
     if (headStart !== 'none' && absent.length > 0)
       found.push(present[0]!.exit === 'pause' ? [`${first} wakes first`, 4] : [`${first} campaigns first`, 7]);
     if (first === 'rival' && fate === 'is replaced') found.push(['a rival replaces the leader', 4]);

@@ -123,10 +123,12 @@ async function cutElections(run: StagesRun, recording: Recording): Promise<void>
   const elections = played!.rounds.flatMap(({ beganMs, ids, round }, i) => {
     const before = played!.rounds[i - 1];
     const write = writes.find(({ atMs }) => atMs > beganMs);
-    // The rival must have run in the previous round. A node that left earlier lacks records, and would get no vote.
+    // `rival` is the node that misses this election and campaigns after the power cut. It must have run in the previous round: a node that
+    // left earlier lacks records, and would get no vote.
     const rival = before?.ids.find((id) => !ids.includes(id));
     if (before?.round.leaderExit === 'stay' || rival === undefined || write === undefined) return [];
-    // Only a winner with an overdue timer is sure to have the very next term. Otherwise a split vote may have used that term up.
+    // The rival will campaign for the next term, so elections won in that term are preferred. Only a winner that was paused until its
+    // election timer expired is sure to have that term. In other elections, a split vote may have used it up.
     return { write, ids, rival, isNextTerm: round.headStart === 'overdue' };
   });
   elections.sort((a, b) => Number(b.isNextTerm) - Number(a.isNextTerm));

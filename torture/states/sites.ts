@@ -116,7 +116,10 @@ export class SiteCoverage {
   readonly #texts = new Map<string, string>();
   /** For each class of crash state at a site, whether it was tried. */
   readonly #classes = new Map<string, boolean>();
-  /** The stake of each call site of a failover, by site id. There a loss counts as tried only if a promise depended on it (stakes.ts). */
+  /**
+   * The `Stake` of each call site of a failover, by site id. In a failover, the loss of a site's data counts as tried only if an
+   * acknowledged or read record depended on that data (stakes.ts).
+   */
   readonly #stakes = new Map<string, Stake>();
 
   setStake(site: Site, stake: Stake): void {

@@ -35,7 +35,9 @@ interface Cut {
 export interface SiteStake {
   readonly site: Site;
   readonly stake: Stake;
-  /** The states to try; none unless the site is exposed. */
+  /**
+   * The crash states to try. Empty unless `stake` is 'exposed': an acknowledged or read record depended on data that was not yet durable.
+   */
   readonly cuts: readonly Cut[];
 }
 
@@ -94,15 +96,15 @@ function cutOf(from: Change, { atMs: cutMs, majority }: Reliance, { disks }: Tra
   const ways: Loss[][] = [[{ from }]];
   if (exposed.includes(from))
     ways.push(lossesOf(exposed.filter(({ disk, atMs }) => disk === from.disk && atMs >= from.atMs)));
-  // The third way loses only the bytes: a file that has replaced another may keep its size, and hold zeros.
+  // A write can also lose only its bytes: a file that has replaced another may keep its size, and hold zeros.
   if (from.data?.do === 'write') ways.push([{ from, range: [from.data.position, from.disk.sizeOf(from.inodes[0]!)] }]);
   const states = ways.map((losses) => ({ cutMs, losses: [...losses, ...others] }));
   return { state: states.find(isPossibleOnExt4) ?? states[0]!, majority };
 }
 
 /**
- * The sites of the operations under load, with those first that have a write which was never synced.
- * @param isExt4 whether only the states of ext4 count
+ * Returns the `Stake` and the crash states of each call site that ran under load. Sites with a write that was never synced come first.
+ * @param isExt4 whether to keep only the crash states that ext4 can produce
  */
 export async function stakesOf(trace: Trace, majorities: readonly number[][], isExt4: boolean): Promise<SiteStake[]> {
   const judged: { change: Change; site: Site; isReached: boolean; exposures: Reliance[] }[] = [];
@@ -123,8 +125,8 @@ export async function stakesOf(trace: Trace, majorities: readonly number[][], is
     const { change, site, exposures } = ofSite[0]!;
     if (exposures.length === 0)
       return { site, stake: ofSite.some(({ isReached }) => isReached) ? 'synced' : 'unreached', cuts: [] };
-    // Cut at the first and the last exposure. At the first, no newer file can stand in for the lost one. At the last, the most records
-    // depend on it.
+    // The power is cut at the first and the last moment at which a record depended on the unsynced change. At the first, no newer file can
+    // stand in for the lost one. At the last, the most records depend on the change.
     const cuts = [...new Set([exposures[0]!, exposures.at(-1)!])].map((reliance) => cutOf(change, reliance, trace));
     return { site, stake: 'exposed', cuts: cuts.filter(({ state }) => !isExt4 || isPossibleOnExt4(state)) };
   });

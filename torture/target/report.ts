@@ -25,7 +25,7 @@ function byReason(label: string, faults: TargetReport['skipped']): string[] {
  */
 export function filedText(report: TargetReport, out: string): string {
   if (targetExitCode(report) !== 0 || !report.notTried?.length) return targetText(report);
-  // The file is not in the run's folder, which may hold an earlier failure of the same seed.
+  // The file goes beside the run's folder, not into it, since that folder may hold the evidence of an earlier failure with the same seed.
   const file = join(out, `target-${report.setting}-${report.seed}.txt`);
   try {
     mkdirSync(out, { recursive: true });

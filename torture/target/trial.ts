@@ -276,7 +276,7 @@ export class Trial {
     this.#history.add({ op: 'fault', fault: 'kill', nodes: away, begin: Math.min(deadlineMs, performance.now()) });
     this.#striker.warnings.add(warning);
     this.#count('kills', 1);
-    // The caller counts every stop as a clean restart, which this one was not.
+    // The caller counts every stop as a clean restart. This stop ended in a kill, so one is subtracted.
     this.#count('clean restarts', -1);
   }
 

@@ -451,7 +451,7 @@ export class TwinDisk implements Disk {
     }
   }
 
-  /** Nothing references these bytes yet. A full disk is therefore reported without failing the store. */
+  /** Awaits a write of bytes that nothing references yet. A full disk therefore fails only this write, and not the whole store. */
   async #whileUnreferenced(writing: Promise<void>, path: string): Promise<void> {
     try {
       await writing;
@@ -555,7 +555,8 @@ export class TwinDisk implements Disk {
   }
 
   /**
-   * Opens a path in order to sync it. Like the real disk, this waits if file descriptors have run out, since the change cannot be undone.
+   * Opens a path in order to sync it. Like the real disk, this waits if file descriptors have run out: the change that needs the sync has
+   * already been made, and cannot be undone.
    */
   async #openForSync(path: string): Promise<TwinFile | TwinDirectory> {
     for (;;) {

@@ -37,7 +37,7 @@ export function twinWrite(
     }
     store(length);
   });
-  // An injected error leaves part of the write stored. This handler is attached first, so that happens before the caller sees the error.
+  // This handler stores a part of a write that failed with an injected error. It is attached first, so it runs before the caller's.
   written.catch(() => {
     if (!hasBegun && !process.isDead) store(Math.floor(length * fileSystem.failedWriteShare));
   });

@@ -13,7 +13,7 @@ import type { Run, SavedResult, TableDefinition } from './definition.js';
 
 /** The machine counts as idle once `share` of its CPU time is unused for one interval. The wait fails after `intervals` busy ones. */
 const IDLE = { share: 0.9, intervalMs: 2000, intervals: 30 };
-/** The commit is read before the first saved result changes the checkout. */
+/** The commit is read at startup, since saving a result modifies the checkout, which would label later results as from modified code. */
 const COMMIT = gitCommitOf(packageRoot());
 
 /** @param isTrial whether to run at a tiny size, which needs no idle machine and gives meaningless figures */

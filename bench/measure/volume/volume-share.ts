@@ -97,7 +97,7 @@ async function runVarve(
     while (load.firstError === undefined && load.ledger.acknowledged < LEAD_IN_RECORDS) await load.measure(POLL_MS);
   });
   const first = await settled();
-  // A partial checkpoint takes only some of the logs, so the run counts logs and not checkpoints.
+  // A partial checkpoint covers only some of the logs, so the length of the run is counted in checkpointed logs, not in checkpoints.
   const goal = first.checkpointedLogs + checkpoints * partitions;
   const { acknowledged } = await drive(producer, async (load) => {
     while (load.firstError === undefined && (await volumes.checkpointedLogs()) < goal) await load.measure(POLL_MS);
