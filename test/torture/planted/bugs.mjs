@@ -49,4 +49,12 @@ export const REPLICATION_BUGS = {
   'obeys-old-leader': 'A follower accepts entries from the leader of an earlier term.',
   'appends-after-tear': 'Recovery stops at a torn entry but leaves it, so the next recovery drops all later ones.',
   'truncates-at-damage': 'Recovery takes a damaged entry for a torn tail, and drops all entries after it.',
+  'heartbeat-acks-unsynced': 'A follower answers a heartbeat at once, which confirms entries that await their fsync.',
+  'synced-index-survives-truncation': 'A follower skips the fsync of entries that replace ones it had already synced.',
+  'commit-saved-before-entries': 'A follower makes its commit index durable before the entries, and trusts it later.',
+  'term-rename-not-synced': 'A node renames the file of its term and vote into place without a directory fsync.',
+  'wipes-torn-log': 'A node with a torn tail discards its log to fetch it again, and votes in the meantime.',
+  'counts-stale-votes': 'A candidate counts votes that it was granted in an earlier term.',
+  'takes-stale-answer': 'A follower reuses request ids, and takes the answer of a deposed leader for a newer send.',
+  'resends-forward': 'A follower forwards a send again after 700 ms without an answer, and the leader appends both.',
 };

@@ -9,6 +9,7 @@ const [bug, me, nodes] = JSON.parse(process.argv[2]);
 const checksum = (text) => crc32(text).toString(16).padStart(8, '0');
 const HEARTBEAT_MS = 80;
 const ELECTION_MS = 800;
+const RESEND_MS = 700;
 const majority = (nodes.length >> 1) + 1;
 const peers = nodes.filter(({ id }) => id !== me.id);
 
@@ -22,6 +23,25 @@ const earlier = bug === 'trusts-page-cache' ? fs.readdirSync(me.data).sort() : [
 const fd = fs.openSync(`${me.data}/log${'+'.repeat(earlier.length)}`, 'a+');
 const unsynced = [];
 let [isDirty, isSyncing] = [false, false];
+/** The highest index that an fsync has ever covered. A correct node cannot use it, since entries can be replaced. */
+let highestSynced = 0;
+
+/** Replaces a small file beside the log. The new value is durable only after an fsync of the directory. */
+function save(name, value) {
+  fs.writeFileSync(`${me.data}/temporary`, JSON.stringify(value), { flush: true });
+  fs.renameSync(`${me.data}/temporary`, `${me.data}/${name}`);
+}
+
+function load(name, fallback) {
+  const file = `${me.data}/${name}`;
+  return fs.existsSync(file) ? JSON.parse(fs.readFileSync(file, 'latin1')) : fallback;
+}
+
+function syncDirectory() {
+  const directory = fs.openSync(me.data);
+  fs.fsyncSync(directory);
+  fs.closeSync(directory);
+}
 
 /** Applies the lines of a file up to its torn tail. @returns their size */
 function replay(file) {
@@ -44,16 +64,28 @@ function replay(file) {
 function recover() {
   for (const name of earlier) replay(`${me.data}/${name}`);
   const size = replay(fd);
-  if (bug !== 'appends-after-tear') fs.ftruncateSync(fd, size);
+  if (bug === 'wipes-torn-log' && size < fs.fstatSync(fd).size) {
+    log.splice(1);
+    fs.ftruncateSync(fd, 0);
+    storeVote();
+  } else if (bug !== 'appends-after-tear') fs.ftruncateSync(fd, size);
   if (bug === 'forgets-vote') [term, vote] = [log.at(-1).term, 0];
+  if (bug === 'term-rename-not-synced') [term, vote] = load('term', [0, 0]);
+  if (bug === 'commit-saved-before-entries') commit = Math.min(load('commit', 0), log.length - 1);
   fs.fsyncSync(fd);
-  fs.fsyncSync(fs.openSync(me.data));
+  syncDirectory();
+  highestSynced = log.length - 1;
 }
 
 function write(record) {
   const text = JSON.stringify(record);
   fs.writeFileSync(fd, `${checksum(text)}${text}\n`);
   isDirty = true;
+}
+
+function storeVote() {
+  if (bug === 'term-rename-not-synced') save('term', [term, vote]);
+  else write({ term, vote });
 }
 
 function store(index, entry) {
@@ -72,8 +104,10 @@ async function sync() {
   isSyncing = true;
   while (unsynced.length > 0) {
     const [due, wasDirty] = [unsynced.splice(0), isDirty];
+    const last = log.length - 1;
     isDirty = false;
     if (wasDirty && (await new Promise((resolve) => fs.fdatasync(fd, resolve)))) process.exit(1);
+    highestSynced = Math.max(highestSynced, last);
     for (const then of due) then();
   }
   isSyncing = false;
@@ -89,7 +123,7 @@ function send(peer, type, fields) {
 
 function enter(newTerm, newVote) {
   [term, vote, leader, votes] = [newTerm, newVote, 0, undefined];
-  write({ term, vote });
+  storeVote();
   for (const replies of bug === 'acks-replaced-entry' ? [forwarded] : [forwarded, proposed]) {
     for (const reply of replies.values()) reply({ error: 'the leader has changed' });
     replies.clear();
@@ -146,7 +180,7 @@ const handlers = {
     const lead = (bug === 'elects-longest-log' ? 0 : lastTerm - log.at(-1).term) || length - log.length;
     if ((lead < 0 && bug !== 'elects-stale-node') || vote !== 0) return;
     vote = peer.id;
-    write({ term, vote });
+    storeVote();
     awaitLeader();
     whenDurable(() => send(peer, 'vote'));
   },
@@ -160,7 +194,9 @@ const handlers = {
   append(peer, { index, previous, entries, commit: committed, probe }) {
     leader = peer.id;
     awaitLeader();
-    const has = (at, wanted) => at < log.length && (log[at].term === wanted || bug === 'keeps-conflicting-tail');
+    const isTrusted = (at) =>
+      bug === 'keeps-conflicting-tail' || (bug === 'commit-saved-before-entries' && at <= commit);
+    const has = (at, wanted) => at < log.length && (log[at].term === wanted || isTrusted(at));
     if (!has(index - 1, previous)) {
       const next = index > log.length ? log.length : log.findIndex((entry) => entry.term === log[index - 1].term);
       return send(peer, 'refused', { next, probe });
@@ -168,7 +204,13 @@ const handlers = {
     for (const [i, entry] of entries.entries()) if (!has(index + i, entry.term)) store(index + i, entry);
     if (bug === 'catch-up-not-synced' && entries.length > 100) isDirty = false;
     const match = index + entries.length - 1;
+    if (bug === 'commit-saved-before-entries' && Math.min(committed, match) > commit) {
+      save('commit', Math.min(committed, match));
+      syncDirectory();
+    }
     commitTo(Math.min(committed, match));
+    if (bug === 'synced-index-survives-truncation' && match <= highestSynced) return send(peer, 'stored', { match });
+    if (bug === 'heartbeat-acks-unsynced' && entries.length === 0) return send(peer, 'stored', { match });
     if (bug === 'follower-acks-before-fsync') send(peer, 'stored', { match });
     whenDurable(() => send(peer, 'stored', { match }));
   },
@@ -196,8 +238,28 @@ function onPeer(message) {
   if (message.term > term) enter(message.term, 0);
 
   const isObeyed = bug === 'obeys-old-leader' && message.type === 'append' && leader !== me.id;
-  if (message.term === term || isObeyed) handlers[message.type](peer, message);
+  const isTermIgnored =
+    (bug === 'counts-stale-votes' && message.type === 'vote') ||
+    (bug === 'takes-stale-answer' && message.type === 'answer');
+  if (message.term === term || isObeyed || isTermIgnored) handlers[message.type](peer, message);
   else send(peer, 'outdated');
+}
+
+function nextRequest() {
+  if (bug === 'takes-stale-answer') {
+    requests = 0;
+    while (forwarded.has(`${process.pid}-${requests}`)) requests++;
+  }
+  return `${process.pid}-${requests++}`;
+}
+
+function forwardToLeader(value, reply) {
+  const request = nextRequest();
+  const peer = peers.find(({ id }) => id === leader);
+  const ask = () => send(peer, 'forward', { request, value });
+  forwarded.set(request, reply);
+  ask();
+  if (bug === 'resends-forward') setTimeout(() => forwarded.has(request) && ask(), RESEND_MS);
 }
 
 function onClient([id, name, argument], socket) {
@@ -210,15 +272,7 @@ function onClient([id, name, argument], socket) {
     reply({ result: records.filter(({ value }) => value) });
   } else if (leader === me.id) propose(argument, reply);
   else if (leader === 0) reply({ error: 'no leader' });
-  else {
-    const request = `${process.pid}-${requests++}`;
-    forwarded.set(request, reply);
-    send(
-      peers.find(({ id }) => id === leader),
-      'forward',
-      { request, value: argument },
-    );
-  }
+  else forwardToLeader(argument, reply);
 }
 
 function listen(port, onMessage) {
