@@ -4,6 +4,7 @@
  */
 import { generateSchedule } from '../failover/schedule.js';
 import { SYNC_CALLS } from '../trace/strace.js';
+import { TICK_MS } from '../trace/system-calls.js';
 import type { Change } from '../trace/traced-disk.js';
 import { worstOnExt4 } from './choice.js';
 import { discardsData } from './compaction.js';
@@ -12,6 +13,7 @@ import { Explorer } from './explorer.js';
 import { exposedOnExt4 } from './ext4.js';
 import { identitiesIn } from './ledger.js';
 import { groupBy, inTurns } from './lists.js';
+import { overtakenWritesOf } from './overtaken.js';
 import { SAMPLES, type StagesRun } from './stages-run.js';
 import { stakesOf } from './stakes.js';
 import { lastChangeOf } from './story.js';
@@ -23,6 +25,7 @@ const SITES_SHARE = 1 / 3;
 /** The part of that share that may be spent on losing operations on which an acknowledged or read record depends (stakes.ts). */
 const STAKES_SHARE = 2 / 3;
 const ELECTIONS_MAX = 3;
+const OVERTAKEN_WRITES_MAX = 6;
 const FAULT = 'majorities: a power cut in a failover';
 
 /** @param holdMs for how long each sync is held, which stretches the elections and leaves unsynced data to each kill */
@@ -53,6 +56,7 @@ export async function cutFailover(run: StagesRun, majorities: readonly number[][
   await cutAtEarlyPromises(run, recording, majorities);
   const states = subject.plan.states * SITES_SHARE;
   const spent = await cutAtStakes(run, recording, majorities, states * STAKES_SHARE);
+  await cutAtOvertakenWrites(run, recording, majorities);
   await cutElections(run, recording);
   const explorer = new Explorer(run, (state) => leastStocked(recording, state, majorities));
   await explorer.explore({ fault: FAULT, recording }, readyMs, 0, states - spent);
@@ -95,6 +99,19 @@ async function cutAtEarlyPromises(
   for (const [first] of groupBy(early, ({ atMs }) => roundAt(atMs)).slice(0, SAMPLES)) {
     const { atMs, majority } = first!;
     await run.trials.run({ fault: FAULT, recording, majority, state: worstOnExt4(recording, atMs) });
+  }
+}
+
+/** Cuts the power at the last moment before each overtaken write was durable, when the most had overtaken it. */
+async function cutAtOvertakenWrites(
+  { trials }: StagesRun,
+  recording: Recording,
+  majorities: readonly number[][],
+): Promise<void> {
+  for (const from of overtakenWritesOf(recording.disks).slice(0, OVERTAKEN_WRITES_MAX)) {
+    const cutMs = from.durableMs - TICK_MS / 4;
+    const majority = leastStocked(recording, { cutMs, losses: [{ from }] }, majorities);
+    await trials.run({ fault: FAULT, recording, majority, state: worstOnExt4(recording, cutMs) });
   }
 }
 

@@ -1,6 +1,7 @@
 // The moments of a failover at which a loss could break a promise, on traces that are written by hand.
 import { expect, test } from 'vitest';
 import { Ledger, NO_DEBT, NO_GRACE } from '../../../torture/states/ledger.js';
+import { overtakenWritesOf } from '../../../torture/states/overtaken.js';
 import { SiteCoverage } from '../../../torture/states/sites.js';
 import { stakesOf } from '../../../torture/states/stakes.js';
 import { FileContent } from '../../../torture/trace/file-content.js';
@@ -79,4 +80,16 @@ test('a site on which no promise has depended is not covered, even if a state ha
   sites.strike('lost', unreached.site);
   expect(sites.counts.lost).toEqual({ covered: 1, total: 2 });
   expect(sites.unreached).toEqual([unreached.site.text]);
+});
+
+test("a returning node's first write is lost if a later write to another file was durable before it", () => {
+  const { disks, write } = cluster();
+  for (const disk of disks) disk.phases.push({ name: 'truncation', fromMs: 10 }, { name: undefined, fromMs: 50 });
+  for (const id of [1, 2]) for (const atMs of [11, 12]) write(id, 'log', atMs, 'entry', 20);
+  write(1, 'index', 13, 'commit', 14);
+  write(2, 'index', 21, 'commit', 22);
+  // Node 3 is back at its ordinary work by then.
+  write(3, 'log', 51, 'entry', 60);
+  write(3, 'index', 53, 'commit', 54);
+  expect(overtakenWritesOf(disks).map(({ disk, atMs }) => [disk.node, atMs])).toEqual([[1, 11]]);
 });
