@@ -179,7 +179,7 @@ export const AIMS = {
       'in-flight waits for a node that is current',
       'tail waits for a node that is diverged',
       'tail waits for a node that is far behind',
-      'the leader needs a node that is longer but older',
+      'the leader needs a node whose log becomes shorter',
     ],
     endings: [QUIET, ...KILLS, STOPS[0]!, VANISHING],
     leaderExits: ['stay', 'kill'],
@@ -418,6 +418,9 @@ class Forecast {
         found.push([`a tail arrives late, and the next leader is ${fate === 'is replaced' ? 'away' : 'present'}`, 8]);
       if (!this.#hasLeader || absent.length === 0) continue;
       found.push([`the leader needs a node that is ${standing}`, 4]);
+      // The leader's unanswered sends reach the returning node too, and so count among the records that replace its tail.
+      if (standing === 'longer but older' && replica.tail > replica.missed + last.unanswered)
+        found.push(['the leader needs a node whose log becomes shorter', 4]);
       if (ending.moment !== 'acknowledged') found.push([`${ending.moment} waits for a node that is ${standing}`, 4]);
     }
     // Resuming a paused node before the others is a different situation from restarting one first: a leader that wakes up does not
