@@ -18,7 +18,9 @@ function firstWritesOf(disk: TracedDisk): Change[] {
 }
 
 function isOvertaken({ disk, inodes, atMs, durableMs }: Change): boolean {
-  return disk.changes.some((later) => later.inodes[0] !== inodes[0] && later.atMs > atMs && later.durableMs < durableMs);
+  return disk.changes.some(
+    (later) => later.inodes[0] !== inodes[0] && later.atMs > atMs && later.durableMs < durableMs,
+  );
 }
 
 /** The overtaken writes that were synced in the end. Each call site has one before any has a second. */

@@ -89,16 +89,19 @@ export const TARGET_NEMESES: Readonly<Record<LiveFault, TargetNemesis>> = {
   },
   pause: {
     ...PROCESS_NEMESES.pause,
-    strike: (arena, strike) =>
-      faulted(arena.history, 'pause', strike.nodes, async () => {
-        const servers = strike.nodes.map((id) => arena.target.node(id));
-        await Promise.all(servers.map((server) => server.freeze())).catch(({ message }: Error) =>
-          arena.notApplied(message),
-        );
-        arena.count('pauses', servers.length);
-        await arena.striker.stayDown(strike.nodes, strike.forMs);
-        for (const server of servers) server.resume();
-      }),
+    about: 'SIGSTOP of a minority, and then of each node of a cluster in turn, under full load',
+    strike: async (arena, { nodes, forMs }) => {
+      const { target, load } = arena;
+      await pause(arena, nodes, () => arena.striker.stayDown(nodes, forMs));
+      if (target.nodeIds.length < 3) return;
+      // A leader that is paused under full load leaves its followers' answers unread. It reads them after an election, and then answers
+      // for a term that is over, while the other nodes have new requests in flight.
+      for (const id of target.nodeIds) {
+        await load.surge();
+        await pause(arena, [id], () => delay(Math.max(forMs, ALONE_MS)).then(() => load.surge()));
+        await load.surge();
+      }
+    },
   },
   'rolling-restart': PROCESS_NEMESES['rolling-restart'],
   split: partition('split'),
@@ -167,6 +170,18 @@ async function dropsPackets({ target }: TargetArena, strike: () => Promise<unkno
   const { dropped } = target.network!;
   await strike();
   return target.network!.dropped > dropped;
+}
+
+function pause(arena: TargetArena, nodes: readonly number[], meanwhile: () => Promise<void>): Promise<void> {
+  return faulted(arena.history, 'pause', nodes, async () => {
+    const servers = nodes.map((id) => arena.target.node(id));
+    await Promise.all(servers.map((server) => server.freeze())).catch(({ message }: Error) =>
+      arena.notApplied(message),
+    );
+    arena.count('pauses', servers.length);
+    await meanwhile();
+    for (const server of servers) server.resume();
+  });
 }
 
 async function killForAWhile(arena: TargetArena, strike: Strike): Promise<void> {
