@@ -915,6 +915,12 @@ const REAL_PROCESSES = tier(
       needs: ['java', 'mvn'],
     },
     {
+      name: 'found',
+      about: 'the losses that the torture tool has found in stores occur without the tool',
+      run: 'node test/torture/found/run.mjs',
+      needs: ['prlimit', 'apt-get'],
+    },
+    {
       name: 'planted:all',
       about: 'the torture tool finds every planted bug, of one node and of three',
       run: ['node test/torture/planted/run.mjs replicated', 'node test/torture/planted/run.mjs'],
