@@ -77,7 +77,7 @@ interface Aim {
   readonly endings: readonly Ending[];
   readonly leaderExits: readonly Exit[];
   readonly records: readonly number[];
-  /** Whether a round now and then stores `FAR_RECORDS`. */
+  /** Whether a round now and then stores more than `FAR_RECORDS`. */
   readonly hasLags?: boolean;
   /**
    * Whether to forbid rounds that do not wait for their returning nodes (`Round.isHurried`). Such a round could kill a node while strace
@@ -88,6 +88,11 @@ interface Aim {
 
 /** A node that has missed this many records needs several batches to catch up, or a snapshot. */
 export const FAR_RECORDS = 1000;
+/**
+ * A lag has this many further records. With a round number, the last batch of a catch-up would be short in most brokers, and the code
+ * that stores ordinary records would sync all the batches before it.
+ */
+const LAG_EXCESS = { min: 150, spread: 250 };
 const TAILS = [2, 60];
 const IN_FLIGHT = 8;
 const FROZEN_SENDS = [0, 3];
@@ -318,7 +323,7 @@ class Forecast {
     // is still starting.
     const mayHurry = isAnyReturning && 2 * running.length > roles.length && leaderExit !== 'stop' && !aim.isPatient;
     const outsidersExits = aim.leaderExits.filter((exit) => exit !== 'stay' && exit !== 'stop');
-    return {
+    const round: Round = {
       members,
       outsidersExit: outsidersExits.length > 0 ? random.pick(outsidersExits) : 'kill',
       isHandover,
@@ -333,6 +338,7 @@ class Forecast {
       leaderExit,
       frozenSends: random.pick(FROZEN_SENDS),
     };
+    return isLag ? { ...round, records: records + LAG_EXCESS.min + random.below(LAG_EXCESS.spread) } : round;
   }
 
   /**
@@ -513,7 +519,7 @@ function scheduleFrom(aim: Aim, nodes: number, seeds: readonly number[]): Schedu
     rounds.push(round);
     // Waits and further rounds take time, and a long log slows every later round.
     score -= 1.5 * waitsOf(round) + (rounds.length > aim.rounds ? 20 : 0);
-    if (round.records === FAR_RECORDS) score -= 20 + seeds.length - rounds.length;
+    if (round.records >= FAR_RECORDS) score -= 20 + seeds.length - rounds.length;
   }
   score += NEEDED_WEIGHT * aim.needs.filter((name) => times.has(name)).length;
   return { rounds, situations: [...times.keys()], score };

@@ -1,6 +1,6 @@
 // The generator of failovers, and the shrinking of one that fails.
 import { expect, test } from 'vitest';
-import { AIMS, generateSchedule } from '../../../torture/failover/schedule.js';
+import { AIMS, FAR_RECORDS, generateSchedule } from '../../../torture/failover/schedule.js';
 import { shrinkSchedule } from '../../../torture/failover/shrink.js';
 import { sized } from '../../size.js';
 
@@ -39,6 +39,13 @@ test('the seed decides each step that a schedule can do without', () => {
   const rounds = [1, 2, 3, 4].flatMap((seed) => generateSchedule('stale-node', 3, seed).rounds);
   for (const step of ['outsidersExit', 'isHandover', 'isHurried', 'rereads', 'isForwarded', 'frozenSends'] as const)
     expect(new Set(rounds.map((round) => round[step])).size, step).toBe(2);
+});
+
+test('a node that falls far behind misses no round number of records, so that its last batch is long too', () => {
+  const rounds = [1, 2].flatMap((seed) => generateSchedule('majorities', 3, seed).rounds);
+  const lags = rounds.map(({ records }) => records).filter((records) => records >= FAR_RECORDS);
+  expect(new Set(lags).size).toBeGreaterThan(1);
+  for (const records of lags) expect(records % 500).toBeGreaterThan(100);
 });
 
 test('the seed fixes a schedule', () => {
