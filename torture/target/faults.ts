@@ -17,6 +17,9 @@ import { failover, kill } from './failovers.js';
 import type { TargetFault, TargetStage } from './options.js';
 import { STAGES } from '../states/stages.js';
 
+/** Long enough for a node to handle what is in its sockets, and too short for the others to start an election. */
+const TURN_MS = 100;
+
 /** A fault that strikes running nodes under load. */
 export type LiveFault = Exclude<TargetFault, TargetStage>;
 
@@ -89,17 +92,19 @@ export const TARGET_NEMESES: Readonly<Record<LiveFault, TargetNemesis>> = {
   },
   pause: {
     ...PROCESS_NEMESES.pause,
-    about: 'SIGSTOP of a minority, and then of each node of a cluster in turn, under full load',
+    about: "SIGSTOP of a minority, and then of a cluster's leader, with messages unread in its sockets",
     strike: async (arena, { nodes, forMs }) => {
-      const { target, load } = arena;
-      await pause(arena, nodes, () => arena.striker.stayDown(nodes, forMs));
+      const { history, target, striker, load } = arena;
+      await faulted(history, 'pause', nodes, async () => {
+        await freeze(arena, nodes);
+        arena.count('pauses', nodes.length);
+        await striker.stayDown(nodes, forMs);
+        for (const id of nodes) target.node(id).resume();
+      });
       if (target.nodeIds.length < 3) return;
-      // A leader that is paused under full load leaves its followers' answers unread. It reads them after an election, and then answers
-      // for a term that is over, while the other nodes have new requests in flight.
       for (const id of target.nodeIds) {
-        await load.surge();
-        await pause(arena, [id], () => delay(Math.max(forMs, ALONE_MS)).then(() => load.surge()));
-        await load.surge();
+        await load.answers();
+        await faulted(history, 'pause', [id], () => pauseIfLeader(arena, id, Math.max(forMs, ALONE_MS)));
       }
     },
   },
@@ -172,16 +177,39 @@ async function dropsPackets({ target }: TargetArena, strike: () => Promise<unkno
   return target.network!.dropped > dropped;
 }
 
-function pause(arena: TargetArena, nodes: readonly number[], meanwhile: () => Promise<void>): Promise<void> {
-  return faulted(arena.history, 'pause', nodes, async () => {
-    const servers = nodes.map((id) => arena.target.node(id));
-    await Promise.all(servers.map((server) => server.freeze())).catch(({ message }: Error) =>
-      arena.notApplied(message),
-    );
-    arena.count('pauses', servers.length);
-    await meanwhile();
-    for (const server of servers) server.resume();
-  });
+async function freeze({ target, notApplied }: TargetArena, ids: readonly number[]): Promise<void> {
+  await Promise.all(ids.map((id) => target.node(id).freeze())).catch(({ message }: Error) => notApplied(message));
+}
+
+/**
+ * Pauses a leader in the middle of its requests. It and the other nodes run by turns, so that each message waits in a socket. It wakes
+ * after an election, and answers for a term that is over while the others have new requests.
+ * A node without which the others keep working does not lead, and is resumed before its timers could start an election.
+ */
+async function pauseIfLeader(arena: TargetArena, id: number, forMs: number): Promise<void> {
+  const { target, load } = arena;
+  const rest = others(target.nodeIds, [id]);
+  /** @returns whether a record that was sent to one of the other nodes in this turn has been acknowledged */
+  const runOnly = async (ids: readonly number[], ms = TURN_MS): Promise<boolean> => {
+    await freeze(arena, others(target.nodeIds, ids));
+    for (const one of ids) target.node(one).resume();
+    let isAnswered = false;
+    for (const one of rest) void load.send(one)?.isAcknowledged.then((isOk) => (isAnswered ||= isOk));
+    await delay(ms);
+    return isAnswered;
+  };
+  // The followers forward requests, which wait for the leader.
+  const isLeader = !(await runOnly(rest));
+  if (isLeader) {
+    // The leader replicates the records. The followers confirm them, and elect another leader.
+    await runOnly([id]);
+    await runOnly(rest, forMs);
+    // The clients send new requests, and the old leader reads the confirmations.
+    await runOnly([]);
+    await runOnly([id]);
+    arena.count('pauses');
+  }
+  await runOnly(target.nodeIds);
 }
 
 async function killForAWhile(arena: TargetArena, strike: Strike): Promise<void> {
