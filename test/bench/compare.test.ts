@@ -173,6 +173,7 @@ test.each([
   [[1, 1], true],
   [[0.4, 1.6, 0.9, 1.3], true],
   [[0.6, 0.9, 0.55, 0.8], true],
+  [[0.95, 0.62, 0.8, 1.02, 0.6, 0.85, 0.7, 1], true],
   [[0.97, 1.04, 0.9, 1.1], false],
 ])('paired ratios of %j are too weak to pass: %s', (ratios, isWeak) => {
   expect(cannotTell(comparePairs(ratios), TOLERANCE)).toBe(isWeak);
