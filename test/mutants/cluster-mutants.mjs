@@ -522,7 +522,7 @@ export const clusterMutants = [
     name: 'machine-applies-rot',
     says: 'a state machine does not look whether the batches that it applies read back right',
     file: 'src/machine/committed-records.ts',
-    changes: [['  checkBatches(log, offset, views);\n', '']],
+    changes: [['  if (!isVerifiedByLog) checkBatches(log, offset, views);\n', '']],
     killer: { files: ['test/machine/embedded-machine.test.ts'] },
   },
   {
