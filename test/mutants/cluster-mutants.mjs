@@ -240,9 +240,7 @@ export const clusterMutants = [
     name: 'corruption-served',
     says: 'reads trust every batch, as if it had just been appended',
     file: 'src/log/partition/read-check.ts',
-    changes: [
-      ['if (from === to || this.isFresh(offset)) return;', 'if (from <= to || this.#isFresh(offset)) return;'],
-    ],
+    changes: [['if (from === to || this.isFresh(offset)) return;', 'if (from <= to || this.isFresh(offset)) return;']],
     killer: simulation,
   },
   {
