@@ -160,7 +160,7 @@ class Run {
   /** Spends the rest of the time budget on further rounds of the rankings. */
   async #spareRounds(): Promise<void> {
     const { survival, budgetSeconds = 0 } = this.#run.plan;
-    // Whoever leaves the faults out expects a shorter run, so their share of the budget stays unspent.
+    // A run without faults should end sooner, so the spare rounds do not use the share of the budget that is meant for faults.
     const unspentSeconds = survival === 'none' ? STRIKES_BUDGET_SHARE * budgetSeconds : 0;
     for (let round = RANKING_ROUNDS.min + 1; round <= RANKING_ROUNDS.max; round += 1) {
       if (!this.#run.hasTime(this.#run.findings.rankingRoundSeconds + unspentSeconds)) return;
