@@ -401,7 +401,7 @@ export const SETTINGS: readonly Setting[] = [
   {
     key: 'store.reserveBytes',
     flag: '--reserve-bytes <size>',
-    help: 'disk space reserved for finishing writes when the disk is full; 0: none (default: 1MiB to 66MiB, following the load, or --journal-file-bytes plus 2MiB)',
+    help: 'disk space reserved for finishing writes when the disk is full; 0: none (default: 1MiB to 66MiB, following the load, or --journal-file-bytes plus 2MiB; more while pending appends need it)',
     ...size(STORE_RANGES.reserveBytes),
   },
   ...LISTENERS.flatMap(brokerSettings),

@@ -35,11 +35,11 @@ export type IndexPart =
   | readonly ['pages', readonly Buffer[]]
   | readonly ['large', key: Buffer, LargeValue];
 
-/** The entries that a range has in one page. */
+/** The consecutive entries of one page that lie in a range of keys. */
 interface Span {
   readonly lowest: string;
   readonly page: KeyPage;
-  /** The index in the page of the lowest of these entries. */
+  /** The span begins at this position among the page's entries, which are sorted by key. */
   readonly first: number;
   readonly count: number;
 }

@@ -42,7 +42,7 @@ export class KeyPage {
    */
   readonly generation: number;
   count = 0;
-  /** The bytes of the entries. */
+  /** How many bytes of the page's buffer its entries take. */
   size = 0;
   #bytes: Buffer = NO_BYTES;
 

@@ -201,8 +201,9 @@ async function pauseIfLeader(arena: TargetArena, id: number, forMs: number): Pro
   // The followers forward requests, which wait for the leader.
   const isLeader = !(await runOnly(rest));
   if (isLeader) {
-    // The leader replicates the records. The followers confirm them, and elect another leader.
+    // The leader runs alone, and sends new records to the frozen followers.
     await runOnly([id]);
+    // The followers confirm those records to the frozen leader, and then elect another one.
     await runOnly(rest, forMs);
     // The clients send new requests, and the old leader reads the confirmations.
     await runOnly([]);
