@@ -36,7 +36,7 @@ const START: TableDefinition = {
 const RECONNECT: TableDefinition = {
   name: 'reconnect',
   heading: 'Reconnecting devices',
-  minutes: 2,
+  minutes: 4,
   servers: [],
   runs: ['reconnect', 'reconnect --user-each'].map((words) => ({
     program: 'measure',
@@ -147,7 +147,7 @@ const STREAMS: TableDefinition = {
 const VOLUME: TableDefinition = {
   name: 'volume',
   heading: 'A slow volume',
-  minutes: 9,
+  minutes: 6,
   servers: [kafka.server!],
   runs: [{ program: 'measure', words: 'volume --kafka', trial: '--partitions 12 --checkpoints 1', output: '--json' }],
   findings([json]) {
