@@ -59,7 +59,7 @@ export function kafkaSentence(result: Report): string {
   if (majority === undefined || all === undefined)
     return `${KAFKA_WAITS} unless the topic has flush.messages=1, but for all in-sync replicas.`;
   const found = extraTime(all, majority)
-    ? `that had a p99 of ${all.text}, and a majority ${majority.text}`
+    ? `Varve had a p99 of ${all.text} when it waited for all, and ${majority.text} for a majority`
     : "this run cannot tell that p99 from a majority's";
   return `${KAFKA_WAITS}, but for all in-sync replicas. With a follower ${followerDelayMs(result)}\u00a0ms slower, ${found}.`;
 }

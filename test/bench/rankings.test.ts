@@ -97,7 +97,7 @@ test("only the wait for all in-sync replicas is called Kafka's acks=all, and a s
     'all three|none|slow|22 ms|44 ms',
   ]);
   expect(firstAnswer(result)).toContain(
-    'With a follower 20 ms slower, that had a p99 of 44 ms, and a majority 4.0 ms.',
+    'With a follower 20 ms slower, Varve had a p99 of 44 ms when it waited for all, and 4.0 ms for a majority.',
   );
   const labels = [...parseHTML(resultPage(result)).document.querySelectorAll('.safety text')].map(
     (one) => one.textContent,
