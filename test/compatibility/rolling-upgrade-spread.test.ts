@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { freePorts } from '../../harness/free-ports.js';
 import { temporaryDirectory } from '../temporary-directory.js';
-import { buildRelease, loadPackage, ROOT } from './release.mjs';
+import { buildRelease, CROWDING_RELEASE, loadPackage, ROOT } from './release.mjs';
 import { onRequest } from '../requirements.js';
 
 const PARTITIONS = 6;
@@ -16,7 +16,7 @@ test('partitions that 0.5.0 has crowded are spread after a rolling upgrade', {
   ...onRequest('UPGRADE'),
   timeout: 900_000,
 }, async () => {
-  const [release, folder] = [buildRelease('bd36b829'), temporaryDirectory()];
+  const [release, folder] = [buildRelease(CROWDING_RELEASE), temporaryDirectory()];
   const ports = await freePorts(HOSTS.length);
   const running = new Map();
   onTestFinished(() => running.forEach((child) => void child.kill('SIGKILL')));
