@@ -9,7 +9,7 @@ import { ALONE_MS, type Played } from '../failover/player.js';
 import type { Round } from '../failover/schedule.js';
 import { type BasicArena, faulted, type Nemesis } from '../processes/arena.js';
 import { DISK_NEMESES } from '../processes/disk-nemeses.js';
-import { NETWORK_NEMESES, others } from '../processes/network-nemeses.js';
+import { bothWays, NETWORK_NEMESES, others } from '../processes/network-nemeses.js';
 import { type Strike, strikeOf } from '../processes/plan.js';
 import { POWER_NEMESES } from '../processes/power-nemeses.js';
 import { BLINK_MS, PROCESS_NEMESES } from '../processes/process-nemeses.js';
@@ -42,6 +42,8 @@ interface TargetNemesis extends Nemesis<TargetArena> {
   /** How the nodes lose their memory, if they do. */
   readonly crash?: LossFault['kind'];
 }
+
+const SPLIT = partition('split');
 
 export const TARGET_NEMESES: Readonly<Record<LiveFault, TargetNemesis>> = {
   kill: { ...PROCESS_NEMESES.kill, crash: 'kill', strike: killForAWhile },
@@ -109,7 +111,16 @@ export const TARGET_NEMESES: Readonly<Record<LiveFault, TargetNemesis>> = {
     },
   },
   'rolling-restart': PROCESS_NEMESES['rolling-restart'],
-  split: partition('split'),
+  split: {
+    ...SPLIT,
+    about: `${SPLIT.about}, and then each node in the middle of an election`,
+    strike: async (arena, strike) => {
+      await SPLIT.strike(arena, strike);
+      const { nodeIds } = arena.target;
+      if (nodeIds.length < 3) return;
+      for (const id of nodeIds) await cutOffCandidate(arena, id, Math.max(strike.forMs, ALONE_MS));
+    },
+  },
   'one-way': partition('one-way'),
   bridge: partition('bridge'),
   power: { ...POWER_NEMESES.power, crash: 'power-cut', strike: cutPower },
@@ -211,6 +222,30 @@ async function pauseIfLeader(arena: TargetArena, id: number, forMs: number): Pro
     arena.count('pauses');
   }
   await runOnly(target.nodeIds);
+}
+
+/**
+ * Partitions a node in the middle of an election. It campaigns while the others are frozen, and is cut off before they read its requests.
+ * Their votes reach it several terms later, when they have elected another leader and stored records that it lacks.
+ */
+async function cutOffCandidate(arena: TargetArena, id: number, forMs: number): Promise<void> {
+  const { target, cluster, load, history } = arena;
+  const rest = others(target.nodeIds, [id]);
+  // A candidate gets votes only if its log is complete, so the load rests until they are cast.
+  await load.idle();
+  await faulted(history, 'pause', rest, async () => {
+    await freeze(arena, rest);
+    await delay(forMs);
+  });
+  await faulted(history, 'network', [id], async () => {
+    const heal = cluster.network.impose(bothWays([id], rest), { isCut: true });
+    for (const one of rest) target.node(one).resume();
+    await delay(TURN_MS);
+    load.resume();
+    await delay(forMs);
+    heal();
+  });
+  arena.count('partitions');
 }
 
 async function killForAWhile(arena: TargetArena, strike: Strike): Promise<void> {
