@@ -22,7 +22,7 @@ export const rollbackMutants = [
     says: 'an older copy catches up with a leader that it has helped to depose',
     file: 'src/cluster/replica/term-recovery.ts',
     changes: [['await replica.readIndex();', 'return term;']],
-    killer: simulation,
+    killer: { files: ['test/cluster/node/rollback-guard.test.ts'], test: 'a majority without it' },
   },
   {
     name: 'rollback-spares-new-topics',

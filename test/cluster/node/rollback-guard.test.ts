@@ -2,7 +2,7 @@
 import { setImmediate as turn } from 'node:timers/promises';
 import { expect, test, vi } from 'vitest';
 import { RollbackGuard } from '../../../src/cluster/node/rollback-guard.js';
-import { simulateCluster } from '../harness.js';
+import { batchOf, simulateCluster, sleep, until } from '../harness.js';
 
 /** A guard that has announced its first run, and has just learned that its directory is an older copy. */
 async function rolledBack() {
@@ -94,4 +94,23 @@ test('a replica that regains a term counts its vote in that term as given', asyn
   replica.recovery.loseTerms();
   replica.recovery.regainTerm(term + 1, leader);
   expect(replica.log.hardState).toMatchObject({ term: term + 1, vote: leader });
+});
+
+test('a replica that has lost its terms follows a leader only once a majority without it has confirmed that leader', async () => {
+  const cluster = await simulateCluster(3);
+  const leader = await cluster.leader();
+  const [older, witness] = cluster.replicas().filter(({ isLeader }) => !isLeader);
+  const client = await cluster.client(leader);
+  await cluster.stopNode(witness.host.self.id);
+  older.recovery.loseTerms();
+  const outcome = client.produce(batchOf('record')).then(
+    () => 'acknowledged',
+    () => 'refused',
+  );
+  await sleep(3000);
+  expect(older.recovery.hasLostTerms).toBe(true);
+  expect(await Promise.race([outcome, turn('waiting')])).not.toBe('acknowledged');
+
+  await cluster.startNode(witness.host.self.id);
+  await until('the replica has a term again', () => !older.recovery.hasLostTerms);
 });
