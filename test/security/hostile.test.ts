@@ -82,12 +82,15 @@ describe('a node', () => {
     const cluster = await startCluster(1, (id) => ({ tls: authority.node(id), maxConnections: 10 }));
     const { port } = cluster.peers[0]!;
     // A listener has 1,024 places for connections that have not identified themselves.
+    const places = 1024;
     const silent = [];
-    // They connect in groups that fit the kernel's accept queue. Otherwise many would be retried later, and overtake the client.
+    const held = () => silent.filter((socket) => !socket.destroyed).length;
     while (silent.length < sized(1100, 3000)) {
       const group = Array.from({ length: 100 }, () => connect(port, '127.0.0.1').on('error', () => {}));
-      silent.push(...group);
+      silent.push(...group.map((socket) => socket.resume()));
       await Promise.all(group.map((socket) => once(socket, 'connect')));
+      // A connection is established before the listener accepts it. Without this wait, the client would queue behind thousands of them.
+      await until('the oldest connections have been closed', () => held() <= places);
     }
     const client = await cluster.client(1, authority.client('orders'));
     await cluster.leader();

@@ -169,7 +169,8 @@ describe.each(['native', 'portable'])('on the %s backend', (disk) => {
     await write(4.5 * MIB);
     await store.keepHeadroom(['t']);
     await leave(root, 8 * MIB);
-    expect((await store.keepHeadroom(['t'])).level).toBe('low');
+    // Preallocation in the background may still take a part of what was left. The log rolls at every level but 'ample'.
+    expect((await store.keepHeadroom(['t'])).level).not.toBe('ample');
     const { path: segment, length } = log.segments.list.active;
     const appending = log.append([{ value: 'x' }]);
     expect(512 * statSync(join(path, segment)).blocks).toBeLessThan(length + 64 * KIB);
