@@ -10,7 +10,7 @@ export const root = join(import.meta.dirname, '../..');
 export const RUNNERS = {
   jest: ['node_modules/jest/bin/jest.js', 'jest.test.js'],
   vitest: ['node_modules/vitest/vitest.mjs', 'run', 'vitest.test.mjs'],
-  'node:test': ['--test', 'node.test.mjs'],
+  'node:test': ['--test', 'node.test.mjs', 'jobs.test.cjs'],
 };
 
 export const environment = {
@@ -53,7 +53,10 @@ export function copyProject(folder) {
   const [, example] = /### A broker in your tests[\s\S]*?```js\n([\s\S]*?)```/.exec(
     readFileSync(join(root, 'README.md'), 'utf8'),
   );
-  writeFileSync(join(folder, 'readme.js'), `module.exports = (test) => {\n${example}};\n`);
+  writeFileSync(join(folder, 'jobs.test.cjs'), example);
+  // As the README says, another runner's `test` takes the place of the example's first line.
+  const afterFirstLine = example.slice(example.indexOf('\n') + 1);
+  writeFileSync(join(folder, 'readme.js'), `module.exports = (test) => {\n${afterFirstLine}};\n`);
 }
 
 /** Fills `folder` with node, npm and a shell. */
