@@ -80,7 +80,8 @@ export class Batcher {
     changeId?: ChangeId,
   ): Promise<unknown> {
     if (changeId === undefined) return this.#addValue(MachineRecord.Command, command, body, signal);
-    const outcome = this.#addValue(MachineRecord.Change, [changeId, command] satisfies ChangeRecord, body, signal);
+    const record: ChangeRecord = [changeId, command, Math.floor(this.#environment.now())];
+    const outcome = this.#addValue(MachineRecord.Change, record, body, signal);
     return (outcome as Promise<ChangeOutcome>).then(answerOf);
   }
 

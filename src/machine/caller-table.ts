@@ -6,7 +6,7 @@
  *   was applied before                                             gets the first answer again
  *   was given up before its caller began one that is applied here  is refused
  *   began no later than a change of a caller that was evicted      is refused, since either case above may apply
- *   began more than a day before the timestamp of its log entry    is refused likewise, since callers are forgotten after a day
+ *   began more than a day before this attempt was submitted        is refused likewise, since callers are forgotten after a day
  *   is any other                                                   is applied
  *
  * A session (session-table.ts) cannot do this job. It belongs to one state machine and allows no gap in its sequence numbers. But a client
@@ -83,19 +83,19 @@ export class CallerTable {
   }
 
   /**
-   * @param timestamp the entry's own. The machine's time never goes back, so it would refuse everything after a clock was corrected.
+   * @param submittedAt the time of this attempt, by the same clock as `since`
    * @param apply applies the command, and returns the machine's answer
    */
   once(
     [name, since, sequence, firstAwaited, failed]: ChangeId,
-    timestamp: number,
+    submittedAt: number,
     apply: () => unknown,
   ): ChangeOutcome {
     const known = this.#callers.get(name);
     const earlier = known?.outcomes.get(sequence);
     if (earlier === '' || sequence < (known?.firstAwaited ?? 0)) return OUTDATED;
     if (earlier !== undefined) return unpack(Buffer.from(earlier, 'latin1')) as ChangeOutcome;
-    const oldestSince = timestamp - MAX_AGE_MS;
+    const oldestSince = submittedAt - MAX_AGE_MS;
     if (since <= this.#forgottenUpTo || since < oldestSince) return FORGOTTEN;
 
     const answer = apply();

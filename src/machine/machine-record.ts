@@ -15,7 +15,7 @@
  *   8       check      nothing: every replica takes a digest here (digest.ts). It changes no state, so older code may skip it
  *   9       overrule   nothing: followers restore the snapshot that is being written, since some differ. Older code may skip it
  *   10      loss       never stored: readers put it in place of the gap after an accepted loss (record/loss-gap.ts)
- *   11      change     msgpack [identity, command]: a command that caller-table.ts admits. It needs feature level 11
+ *   11      change     msgpack [identity, command, time]: a command that caller-table.ts admits. It needs feature level 11
  *
  * Integers are big-endian. A snapshot is its parts in order, with other records between them. Put together they are the msgpack
  * array [time, version, state, sessions]; or, from `snapshotParts`, the byte 0xc1 and then msgpack values, each after its length
@@ -72,7 +72,11 @@ export type SessionOwner = readonly [nonce: number, node: number, incarnation: s
 /** Identifies a session. The nonce is needed because after an unclean recovery the id alone may be another session's. */
 export type SessionKey = readonly [id: number, nonce: number];
 
-export type ChangeRecord = readonly [id: ChangeId, command: unknown];
+/**
+ * `submittedAt` is the cluster's time when a node built the record. The entry's timestamp cannot tell a change's age: once a clock has been
+ * far ahead, the log's time stays ahead (leader-clock.ts), and every change would look old.
+ */
+export type ChangeRecord = readonly [id: ChangeId, command: unknown, submittedAt: number];
 
 export interface SnapshotPart {
   readonly asOf: number;

@@ -77,8 +77,6 @@ export class MachineState<Machine extends AnyStateMachine> {
   isPartial = false;
   #callers = new CallerTable();
   #time = 0;
-  /** The timestamp of the entry that is being applied. Unlike `#time`, it goes back if the leader's clock does. */
-  #timestamp = 0;
   #version = 1;
   #request: OpenRequest | undefined;
 
@@ -134,7 +132,6 @@ export class MachineState<Machine extends AnyStateMachine> {
     if (kind === MachineRecord.Loss) this.#guard(() => this.machine.onAcceptedLoss?.());
     const isKnown = kind !== undefined && kind >= MachineRecord.Command && kind <= MachineRecord.End;
     if (!isKnown && kind !== MachineRecord.Change) return undefined;
-    this.#timestamp = timestamp;
     this.#time = Math.max(this.#time, timestamp);
     try {
       this.#wake(offset);
@@ -308,8 +305,9 @@ export class MachineState<Machine extends AnyStateMachine> {
   #run(bytes: Buffer, start: number, end: number, entry: Entry): unknown {
     const content = decodeRecord(bytes, start, end);
     if (bytes[start] === MachineRecord.Command) return watched(this.machine.apply(content, entry), this.#rejected);
-    const [id, command] = content as ChangeRecord;
-    return this.#callers.once(id, this.#timestamp, () => this.machine.apply(command, entry));
+    const [id, command, submittedAt] = content as ChangeRecord;
+    // The log's time is never behind the leader's clock. So it caps the time of a node whose clock is ahead, which would evict all callers.
+    return this.#callers.once(id, Math.min(submittedAt, entry.time), () => this.machine.apply(command, entry));
   }
 
   #beginRequest(value: Buffer): void {

@@ -60,6 +60,36 @@ test('a client that succeeds elsewhere, and stays open, takes its first copy bac
   await SimulatedCluster.run(1, scenario, { ...OPTIONS, featureLevel: FEATURES['change-identities'] - 1 });
 });
 
+test('changes are applied, and only once, after clocks that were a year ahead have been corrected', async () => {
+  const scenario = async (cluster: SimulatedCluster) => {
+    const shiftClocks = async (days: number) => {
+      for (const { machine } of cluster.nodes) machine.wallOffsetMs += days * 86_400_000;
+      await cluster.sleep(3000);
+    };
+    const admin = cluster.admin();
+    await shiftClocks(365);
+    await admin.createTopic('ahead');
+    await shiftClocks(-365);
+    await admin.deleteTopic('ahead');
+
+    const { node } = cluster.sim(followerOf(cluster));
+    const origin = { ...WAITING, changeId: ['a'.repeat(24), Math.floor(node.environment.now()), 0, 0, []] };
+    const add = () => node.access.change([{ type: 'add-rule', rule }], { origin });
+    await add();
+    expect((await admin.describeAccess()).rules).toHaveLength(1);
+    await admin.changeAccess([{ type: 'remove-rule', rule }]);
+    await add();
+    expect((await admin.describeAccess()).rules).toEqual([]);
+
+    // Two days later the caller is forgotten, and its copy is refused.
+    await shiftClocks(2);
+    await admin.createTopic('later');
+    await expect(add()).rejects.toThrow('older than those that the cluster remembers');
+    expect((await admin.describeAccess()).rules).toEqual([]);
+  };
+  await SimulatedCluster.run(1, scenario, OPTIONS);
+});
+
 test("a node drops an administrator's remedy whose client has gone", async () => {
   const scenario = async (cluster: SimulatedCluster) => {
     const remedies = cluster.sim(1).node.channel(REMEDY_CHANNEL);
