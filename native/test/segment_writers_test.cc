@@ -67,6 +67,16 @@ struct Traced {
 
 }  // namespace
 
+TEST_CASE("an empty append by system call does not fail the disk") {
+  Traced traced(SegmentWriter::pwrite);
+  traced.append(1000);
+  uint64_t position = 0;
+  const uint8_t byte = 1;
+  CHECK(!traced.segment->append(&byte, 0, position));
+  CHECK(position == 1000);
+  CHECK_FALSE(traced.health->failed());
+}
+
 TEST_CASE("a segment that is written by system calls is read through its mappings") {
   Traced traced(SegmentWriter::pwrite);
   for (int i = 0; i < 200; i++) REQUIRE(traced.append(1000) == TraceKind::write);

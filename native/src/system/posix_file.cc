@@ -146,6 +146,8 @@ int truncate_file(const FileDescriptor& file, uint64_t size) {
 
 int write_all(const FileDescriptor& file, iovec* pieces, size_t count, uint64_t position) {
   EmulatedDisk* const disk = EmulatedDisk::installed();
+  // A write of no bytes returns 0, which the loop would take for a failure of the device.
+  for (; count > 0 && pieces->iov_len == 0; count--) pieces++;
   while (count > 0) {
     const auto began = disk != nullptr ? EmulatedDisk::Clock::now() : EmulatedDisk::Time{};
     const auto batch = static_cast<int>(std::min<size_t>(count, IOV_MAX));
