@@ -18,6 +18,8 @@ import { ModelledShard, ShardOracle } from '../../torture/queue/modelled-shard.j
 import { seedsOf, sized } from '../size.js';
 
 const { QUEUE_SEEDS = sized(2, 5) } = process.env;
+/** With this seed, a queue expires under version 5 although a delivery was settled shortly before, under version 4. */
+const EXPIRY_AFTER_UPGRADE = 1_295_310_608;
 
 /** Applies entries as a running machine does. */
 class Driver {
@@ -98,7 +100,7 @@ function randomSettings(random: Prng): QueueSettings {
 test('random commands have the effect that the model says, also after snapshots', {
   timeout: 60_000 * +QUEUE_SEEDS,
 }, async () => {
-  for (const seed of seedsOf(QUEUE_SEEDS)) {
+  for (const seed of [...seedsOf(QUEUE_SEEDS), EXPIRY_AFTER_UPGRADE]) {
     const random = new Prng(seed);
     const oracle = new ShardOracle(0);
     const driver = new Driver([new ModelledShard(oracle, 1024), new ModelledShard(oracle, 1024)]);

@@ -81,8 +81,6 @@ export class ModelQueue {
   #spareCount = 0;
   #spareBytes = 0;
   usedAt: number;
-  /** When a delivery was last settled. */
-  settledAt = 0;
   readonly #ids = new Map<string, number>();
   /** Each producer's sends, without duplicates, as runs of sequence numbers. A refused send is an empty run. */
   readonly #runs = new Map<string, ModelRun[]>();
@@ -191,9 +189,14 @@ export class ModelQueue {
 
   redeem(ticket: number, outcome: 'ack' | 'reject', now: number): boolean {
     const message = this.messages.find(({ seq, isPinned }) => seq === ticket && !isPinned);
-    if (message?.holder !== undefined) this.settledAt = now;
+    if (message?.holder !== undefined) this.#noteSettlement(now);
     if (message !== undefined) this.#remove(message, outcome === 'reject' ? 'rejected' : undefined);
     return message !== undefined;
+  }
+
+  /** A settlement counts as a use of the queue from version 5 on. An upgrade does not make earlier settlements count. */
+  #noteSettlement(now: number): void {
+    if (this.#version() >= 5) this.usedAt = now;
   }
 
   /** Raises the queue's limits by one message, for a delivery that was interrupted and is about to return to the queue. */
@@ -205,7 +208,7 @@ export class ModelQueue {
   settle(message: ModelMessage, outcome: Outcome, now: number): void {
     const { maxDeliveries = Infinity, backoffMs = [0] } = this.settings;
     Object.assign(message, { holder: undefined, deadline: Infinity, isPinned: false, isHandedOver: false });
-    this.settledAt = now;
+    this.#noteSettlement(now);
     if (outcome === 'interrupted') {
       message.interruptions++;
       this.spare(message);

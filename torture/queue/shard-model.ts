@@ -56,7 +56,7 @@ export class ShardModel {
     this.#now = now;
     for (const [id, queue] of this.queues) {
       const isUsed = queue.consumers.length > 0 || (version >= 5 && queue.held.length > 0);
-      const usedAt = version >= 5 ? Math.max(queue.usedAt, queue.settledAt) : queue.usedAt;
+      const { usedAt } = queue;
       const isUnused = !isUsed && (now >= usedAt + (queue.settings.expiresMs ?? Infinity) || now >= queue.deleteAt);
       if (isUnused) this.queues.delete(id);
       else queue.advance(now);
