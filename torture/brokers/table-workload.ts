@@ -90,6 +90,8 @@ class TableWorkload implements Workload {
   readonly #revisions = new Map<string, number>();
   /** Those of clients, which do not crash. */
   readonly #slowReads: Promise<unknown>[] = [];
+  /** The node of each handle that was opened on one. */
+  readonly #nodeOf = new Map<string, Node>();
   #acknowledged = 0;
   #handles = 0;
   #haveClocksJumped = false;
@@ -294,6 +296,7 @@ class TableWorkload implements Workload {
     isRunning: () => boolean,
   ): Promise<Handle> {
     const name = `${client === undefined ? 'node' : 'client'}${this.#handles++}`;
+    if (place.node !== undefined) this.#nodeOf.set(name, place.node);
     const settings = { name: NAME, replicas: Math.min(3, this.#world.nodeIds.length), segmentBytes: 2 ** 20 };
     const requestTimeoutMs = this.#random.pick([SHORT_TIMEOUT_MS, 30_000]);
     const table = new Table({ ...place, ...settings, requestTimeoutMs, valueEncoding: PADDED }, client);
@@ -410,7 +413,11 @@ class TableWorkload implements Workload {
       if (call.write !== undefined) this.#acknowledged = Math.max(this.#acknowledged, Number(call.result));
       this.#world.count(call.write === undefined ? 'reads' : call.result ? 'acknowledged' : 'failed conditions');
     } catch (error) {
-      call.result = outageOf(error);
+      // A handle on a node reports the failure of that node's disk. The history check still requires that such a call had no effect.
+      const { code } = error as VarveError;
+      const node = this.#nodeOf.get(call.handle);
+      const isOwnDisk = code === 'DISK_FAILED' && node?.machine(NAME, 0).route.diskFailure !== undefined;
+      call.result = isOwnDisk ? code : outageOf(error);
       if (call.result === 'OUTCOME_UNKNOWN') this.#world.count('unknown outcomes');
     }
     return call;
