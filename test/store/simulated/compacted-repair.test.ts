@@ -211,8 +211,8 @@ test('independently compacted replicas repair each other, and no deleted record 
     for (const what of ['repairs', 'refused', 'disjoint'] as const) sums[what] += cluster.counts[what];
   }
   if (process.env['COMPACTED_FIGURES']) console.log(sums);
-  // A few random seeds may never damage all three replicas at once. The fixed ones do, and so does a large sample.
-  if (runs === 1 || (process.env['COMPACTED_SEED'] !== undefined && runs < 100)) return;
+  if (runs === 1) return;
   expect(sums.repairs).toBeGreaterThan(runs);
-  expect(sums.disjoint).toBeGreaterThan(0);
+  // A few random seeds may never damage all three replicas at once. The fixed ones do, and so does a large sample.
+  if (process.env['COMPACTED_SEED'] === undefined || runs >= 100) expect(sums.disjoint).toBeGreaterThan(0);
 }, 3_600_000);
