@@ -21,7 +21,7 @@ import { pack, unpack } from './values.js';
  * so the value is part of the log's format.
  */
 const MAX_BYTES = 2 * 1024 * 1024;
-/** How long a caller is remembered after its last change began. It is part of the log's format too. */
+/** How long a caller is remembered after its last change was applied. It is part of the log's format too. */
 const MAX_AGE_MS = 86_400_000;
 const CALLER_BYTES = 128;
 const OUTCOME_BYTES = 32;
@@ -50,16 +50,34 @@ const REFUSAL_PREFIX = pack(['refused', '', '']).toString('latin1').slice(0, -2)
 interface Caller {
   /** The latest `since` of the caller's changes. */
   since: number;
+  /** The log's time at the caller's last change. */
+  appliedAt: number;
   /** The caller no longer waits for the changes below this sequence number. */
   firstAwaited: number;
   /** The encoded outcomes by sequence number, as Latin-1 text, which keeps no buffer alive. Empty for a change that was given up. */
   readonly outcomes: Map<number, string>;
 }
 
-export type CallerSnapshot = readonly [
-  forgottenUpTo: number,
-  callers: readonly (readonly [name: string, since: number, firstAwaited: number, outcomes: [number, string][]])[],
+/**
+ * The two times of an attempt. They are never compared with each other: after a wrong clock, the log's time may stay ahead of the cluster's
+ * for good (leader-clock.ts).
+ */
+export interface AttemptTimes {
+  /** The cluster's time when a node submitted the attempt. With `since`, it gives the change's age. */
+  readonly submittedAt: number;
+  /** The time of its log entry. It decides when callers are forgotten, so a submitting node's wrong clock cannot bring that forward. */
+  readonly logTime: number;
+}
+
+type CallerRow = readonly [
+  name: string,
+  since: number,
+  firstAwaited: number,
+  outcomes: [number, string][],
+  appliedAt: number,
 ];
+
+export type CallerSnapshot = readonly [forgottenUpTo: number, callers: readonly CallerRow[]];
 
 export class CallerTable {
   readonly #callers = new Map<string, Caller>();
@@ -69,34 +87,30 @@ export class CallerTable {
 
   constructor([forgottenUpTo, callers]: CallerSnapshot = [-1, []]) {
     this.#forgottenUpTo = forgottenUpTo;
-    for (const [name, since, firstAwaited, outcomes] of callers)
-      this.#add(name, { since, firstAwaited, outcomes: new Map(outcomes) });
+    for (const [name, since, firstAwaited, outcomes, appliedAt] of callers)
+      this.#add(name, { since, appliedAt, firstAwaited, outcomes: new Map(outcomes) });
   }
 
   /** Returns undefined until a change has been applied, so that a machine that gets no such changes keeps its snapshot format. */
   snapshot(): CallerSnapshot | undefined {
     if (this.#callers.size === 0 && this.#forgottenUpTo < 0) return undefined;
-    const callers = Array.from(this.#callers, ([name, { since, firstAwaited, outcomes }]) => {
-      return [name, since, firstAwaited, [...outcomes]] satisfies CallerSnapshot[1][number];
+    const callers = Array.from(this.#callers, ([name, { since, appliedAt, firstAwaited, outcomes }]) => {
+      return [name, since, firstAwaited, [...outcomes], appliedAt] satisfies CallerRow;
     });
     return [this.#forgottenUpTo, callers];
   }
 
-  /**
-   * @param submittedAt the time of this attempt, by the same clock as `since`
-   * @param apply applies the command, and returns the machine's answer
-   */
+  /** @param apply applies the command, and returns the machine's answer */
   once(
     [name, since, sequence, firstAwaited, failed]: ChangeId,
-    submittedAt: number,
+    { submittedAt, logTime }: AttemptTimes,
     apply: () => unknown,
   ): ChangeOutcome {
     const known = this.#callers.get(name);
     const earlier = known?.outcomes.get(sequence);
     if (earlier === '' || sequence < (known?.firstAwaited ?? 0)) return OUTDATED;
     if (earlier !== undefined) return unpack(Buffer.from(earlier, 'latin1')) as ChangeOutcome;
-    const oldestSince = submittedAt - MAX_AGE_MS;
-    if (since <= this.#forgottenUpTo || since < oldestSince) return FORGOTTEN;
+    if (since <= this.#forgottenUpTo || submittedAt - since > MAX_AGE_MS) return FORGOTTEN;
 
     const answer = apply();
     const outcome: ChangeOutcome =
@@ -106,13 +120,14 @@ export class CallerTable {
     outcomes.set(sequence, pack(outcome, 'answer').toString('latin1'));
     const caller: Caller = {
       since: Math.max(since, known?.since ?? since),
+      appliedAt: logTime,
       firstAwaited: Math.max(firstAwaited, known?.firstAwaited ?? 0),
       outcomes,
     };
     for (const each of outcomes.keys()) if (each < caller.firstAwaited) outcomes.delete(each);
     this.#remove(name);
     this.#add(name, caller);
-    for (const [other, each] of this.#callers) if (each.since < oldestSince) this.#remove(other);
+    for (const [other, each] of this.#callers) if (logTime - each.appliedAt > MAX_AGE_MS) this.#remove(other);
     while (this.#bytes > MAX_BYTES) this.#forgetOldest();
     return outcome;
   }

@@ -306,8 +306,7 @@ export class MachineState<Machine extends AnyStateMachine> {
     const content = decodeRecord(bytes, start, end);
     if (bytes[start] === MachineRecord.Command) return watched(this.machine.apply(content, entry), this.#rejected);
     const [id, command, submittedAt] = content as ChangeRecord;
-    // The log's time is never behind the leader's clock. So it caps the time of a node whose clock is ahead, which would evict all callers.
-    return this.#callers.once(id, Math.min(submittedAt, entry.time), () => this.machine.apply(command, entry));
+    return this.#callers.once(id, { submittedAt, logTime: entry.time }, () => this.machine.apply(command, entry));
   }
 
   #beginRequest(value: Buffer): void {

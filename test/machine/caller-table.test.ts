@@ -9,6 +9,7 @@ import { systemEnvironment } from '../../src/system/environment.js';
 
 const restored = (table: CallerTable) => new CallerTable(unpack(pack(table.snapshot())));
 const callerOf = (number: number) => `${number}`.padStart(24, '0');
+const at = (submittedAt: number, logTime = submittedAt) => ({ submittedAt, logTime });
 const never = () => expect.unreachable('the command was applied');
 
 /** Begins a change that the test ends. */
@@ -27,10 +28,10 @@ test('a repeat gets the first answer or refusal, also from a snapshot', () => {
   const table = new CallerTable();
   expect(table.snapshot()).toBeUndefined();
   const [first, second] = [0, 1].map((sequence) => [callerOf(1), 1000, sequence, 0, []]);
-  expect(table.once(first, 1000, () => ({ ready: 3 }))).toEqual(['applied', { ready: 3 }]);
-  table.once(second, 1000, () => new VarveError('TOPIC_EXISTS', 'taken'));
-  expect(restored(table).once(first, 1000, never)).toEqual(['applied', { ready: 3 }]);
-  expect(restored(table).once(second, 1000, never)).toEqual(['refused', 'TOPIC_EXISTS', 'taken']);
+  expect(table.once(first, at(1000), () => ({ ready: 3 }))).toEqual(['applied', { ready: 3 }]);
+  table.once(second, at(1000), () => new VarveError('TOPIC_EXISTS', 'taken'));
+  expect(restored(table).once(first, at(1000), never)).toEqual(['applied', { ready: 3 }]);
+  expect(restored(table).once(second, at(1000), never)).toEqual(['refused', 'TOPIC_EXISTS', 'taken']);
 });
 
 test('in any order of copies, a change is applied once, and never after one that was begun when it had ended', async () => {
@@ -49,7 +50,7 @@ test('in any order of copies, a change is applied once, and never after one that
         } else if (change !== undefined && what === 'deliver') {
           const isOutdated = changes.some(({ applied, follows }) => applied > 0 && follows.includes(change));
           const expected = isOutdated ? change.applied : 1;
-          table.once(readChangeId(change.id, 1000), 1000, () => change.applied++);
+          table.once(readChangeId(change.id, 1000), at(1000), () => change.applied++);
           expect(change.applied).toBe(expected);
         } else if (change !== undefined && (what === 'give up' || change.applied > 0)) {
           change.isOver = true;
@@ -66,8 +67,8 @@ test('replicas whose releases word a refusal differently forget the same callers
   const forgottenWith = (message: string) => {
     const table = new CallerTable();
     for (let caller = 1; caller <= 300; caller++) {
-      table.once([callerOf(caller), caller, 0, 0, []], 1000, () => 'x'.repeat(10_000));
-      table.once([callerOf(caller), caller, 1, 0, []], 1000, () => new VarveError('TOPIC_EXISTS', message));
+      table.once([callerOf(caller), caller, 0, 0, []], at(1000), () => 'x'.repeat(10_000));
+      table.once([callerOf(caller), caller, 1, 0, []], at(1000), () => new VarveError('TOPIC_EXISTS', message));
     }
     return table.snapshot()[0];
   };
@@ -79,31 +80,44 @@ test('a full table forgets its oldest callers and refuses their copies, but a wr
   const table = new CallerTable();
   const idOf = (caller: number, since = caller) => [callerOf(caller), since, 0, 0, []];
   const answer = () => 'x'.repeat(10_000);
-  table.once(idOf(0, 1e15), 1000, answer);
-  for (let caller = 1; caller <= 1000; caller++) expect(table.once(idOf(caller), 1000, answer)[0]).toBe('applied');
+  table.once(idOf(0, 1e15), at(1000), answer);
+  for (let caller = 1; caller <= 1000; caller++) expect(table.once(idOf(caller), at(1000), answer)[0]).toBe('applied');
   expect(table.snapshot()[1].length).toBeLessThan(210);
-  expect(restored(table).once(idOf(1), 1000, never)).toEqual([
+  expect(restored(table).once(idOf(1), at(1000), never)).toEqual([
     'refused',
     'OUTCOME_UNKNOWN',
     expect.stringContaining('may have been'),
   ]);
-  expect(restored(table).once(idOf(1000), 1000, never)[0]).toBe('applied');
+  expect(restored(table).once(idOf(1000), at(1000), never)[0]).toBe('applied');
 });
 
 test('a caller is forgotten after a day, its copies stay refused, and a corrected clock locks nobody out', () => {
   const DAY_MS = 86_400_000;
   const table = new CallerTable();
   const idOf = (caller: number, since: number) => [callerOf(caller), since, 0, 0, []];
-  const change = (caller: number, time: number) => table.once(idOf(caller, time), time, () => caller);
+  const change = (caller: number, time: number) => table.once(idOf(caller, time), at(time), () => caller);
   change(1, 0);
   change(2, DAY_MS);
-  expect(table.once(idOf(1, 0), DAY_MS, never)).toEqual(['applied', 1]);
+  expect(table.once(idOf(1, 0), at(DAY_MS), never)).toEqual(['applied', 1]);
   change(3, DAY_MS + 1);
   expect(table.snapshot()[1].map(([name]) => name)).toEqual([2, 3].map(callerOf));
-  expect(restored(table).once(idOf(1, 0), DAY_MS + 1, never)[1]).toBe('OUTCOME_UNKNOWN');
+  expect(restored(table).once(idOf(1, 0), at(DAY_MS + 1), never)[1]).toBe('OUTCOME_UNKNOWN');
 
   for (let day = 365; day < 372; day++) change(day, day * DAY_MS);
-  expect(change(4, 9 * DAY_MS)).toEqual(['applied', 4]);
+  expect(table.once(idOf(4, 9 * DAY_MS), at(9 * DAY_MS, 372 * DAY_MS), () => 4)).toEqual(['applied', 4]);
+});
+
+test('a submitting node whose clock is a year behind or ahead gets no change applied twice', () => {
+  const YEAR_MS = 365 * 86_400_000;
+  const clocks = [YEAR_MS, 2 * YEAR_MS, 3 * YEAR_MS];
+  let table = new CallerTable();
+  const submit = (caller: number, apply: () => unknown) =>
+    table.once([callerOf(caller), clocks[caller], 0, 0, []], at(clocks[caller], 2 * YEAR_MS), apply);
+  for (const caller of clocks.keys()) {
+    submit(caller, () => caller);
+    table = restored(table);
+  }
+  for (const caller of clocks.keys()) expect(submit(caller, never)).toEqual(['applied', caller]);
 });
 
 test('a caller keeps at most a window of answers, and its changes wait behind one that hangs', async () => {
@@ -112,7 +126,7 @@ test('a caller keeps at most a window of answers, and its changes wait behind on
   const hanging = begin(numbers);
   let applied = 0;
   const all = Array.from({ length: 2 * CHANGE_WINDOW }, () =>
-    numbers.run(async (idAt) => table.once(readChangeId(idAt(1000), 1000), 1000, () => applied++)),
+    numbers.run(async (idAt) => table.once(readChangeId(idAt(1000), 1000), at(1000), () => applied++)),
   );
   await Promise.all(all.slice(0, CHANGE_WINDOW - 1));
   expect(applied).toBe(CHANGE_WINDOW - 1);

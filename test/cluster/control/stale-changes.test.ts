@@ -81,8 +81,8 @@ test('changes are applied, and only once, after clocks that were a year ahead ha
     await add();
     expect((await admin.describeAccess()).rules).toEqual([]);
 
-    // Two days later the caller is forgotten, and its copy is refused.
-    await shiftClocks(2);
+    // Two days beyond the log's time, the caller is forgotten and its copy is refused.
+    await shiftClocks(367);
     await admin.createTopic('later');
     await expect(add()).rejects.toThrow('older than those that the cluster remembers');
     expect((await admin.describeAccess()).rules).toEqual([]);
