@@ -136,6 +136,8 @@ test('local delivery goes on during an outage, and acknowledged messages are sto
   const { cluster, a, b } = await start();
   await (await b.join('away', { qos: 1 })).leave();
   const [local, remote] = [await a.join('local', { qos: 1 }), await b.join('remote', { qos: 1 })];
+  // A SUBACK can come before the session's backlog has been read. Until it has, QoS 0 overtakes QoS 1: see the next test.
+  await until('the backlogs are read', () => a.aedes.clients.local.connected && b.aedes.clients.remote.connected);
   await cluster.stopNode(1);
   const held = a.publish('1');
   for (const text of ['2', '3']) await a.publish(text, { qos: 0 });
@@ -145,6 +147,26 @@ test('local delivery goes on during an outage, and acknowledged messages are sto
   await held;
   const away = await b.join('away');
   await eventually(() => expect([remote.got(), away.got()]).toEqual([['1', '2', '3'], ['1']]));
+});
+
+test('while a backlog is being read, QoS 0 is delivered, and QoS 1 follows once', async () => {
+  const { a, b } = await start();
+  let release: () => void;
+  const released = new Promise<void>((resolve) => (release = resolve));
+  const { list } = SessionQueues.prototype;
+  const spy = vi.spyOn(SessionQueues.prototype, 'list').mockImplementation(async function (clientId) {
+    await released;
+    return list.call(this, clientId);
+  });
+  onTestFinished(() => spy.mockRestore());
+  const { got } = await b.join('remote', { qos: 1 });
+  await a.publish('1');
+  for (const text of ['2', '3']) await a.publish(text, { qos: 0 });
+  await eventually(() => expect(got()).toEqual(['2', '3']));
+  release();
+  await until('the backlog is read', () => b.aedes.clients.remote.connected);
+  await a.publish('4');
+  await eventually(() => expect(got()).toEqual(['2', '3', '1', '4']));
 });
 
 test('a broker outlives calls that time out, and bounds what waits', async () => {
