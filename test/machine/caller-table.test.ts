@@ -107,6 +107,19 @@ test('a caller is forgotten after a day, its copies stay refused, and a correcte
   expect(table.once(idOf(4, 9 * DAY_MS), at(9 * DAY_MS, 372 * DAY_MS), () => 4)).toEqual(['applied', 4]);
 });
 
+test('a replica that was restored from a snapshot forgets the same callers by age', () => {
+  const DAY_MS = 86_400_000;
+  const table = new CallerTable();
+  const change = (replica: CallerTable, caller: number, logTime: number) =>
+    replica.once([callerOf(caller), 1000, 0, 0, []], at(1000, logTime), () => caller);
+  change(table, 1, DAY_MS);
+  change(table, 2, DAY_MS + 1);
+  for (const replica of [restored(table), table]) {
+    change(replica, 3, 2 * DAY_MS + 1);
+    expect(replica.snapshot()[1].map(([name]) => name)).toEqual([2, 3].map(callerOf));
+  }
+});
+
 test('a submitting node whose clock is a year behind or ahead gets no change applied twice', () => {
   const YEAR_MS = 365 * 86_400_000;
   const clocks = [YEAR_MS, 2 * YEAR_MS, 3 * YEAR_MS];
