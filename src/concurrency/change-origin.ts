@@ -20,7 +20,7 @@ export const CHANGE_WINDOW = 1024;
 /** Identifies an administrative change, and is the same in every retry of it. Logs store it, so its fields cannot change. */
 export type ChangeId = readonly [
   caller: string,
-  /** The cluster's time before the first copy was sent. It only decides when the caller is forgotten. */
+  /** The cluster's time before the first copy was sent. It tells whether the caller may have been forgotten since. */
   since: number,
   sequence: number,
   /** The lowest sequence number that the caller still awaited when it began this change. */
