@@ -9,6 +9,10 @@ import { restartable } from '../programs/varve.mjs';
 import differences from './differences.mjs';
 import { JAVA_CLIENT } from './suite.mjs';
 
+/**
+ * Kafka keeps a start offset through a kill only if a periodic task has stored it. The last two properties make that task run often, and
+ * from the start: by default it first runs after 30 s, which a short run does not last.
+ */
 const REFERENCE_PROPERTIES = `offsets.topic.replication.factor=1
 offsets.topic.num.partitions=3
 transaction.state.log.replication.factor=1
@@ -21,6 +25,7 @@ share.coordinator.state.topic.num.partitions=3
 group.share.min.heartbeat.interval.ms=500
 group.share.heartbeat.interval.ms=500
 log.flush.start.offset.checkpoint.interval.ms=500
+log.initial.task.delay.ms=0
 `;
 
 /** Topic configs that refuse some records, or change their times. */
