@@ -43,7 +43,6 @@ export const laneOf = (row) => LANES[row.lane ?? 'main'];
 export const PROBES = {
   root: '[ "$(id -u)" = 0 ]',
   zig: '[ -n "$ZIG" ] || command -v zig',
-  KAFKA_HOME: '[ -n "$KAFKA_HOME" ]',
 };
 
 /** A mistake on the command line. */

@@ -753,7 +753,8 @@ const REAL_PROCESSES = tier(
       name: 'quotas',
       about: 'greedy Kafka and AMQP producers get their quota, beside a light one',
       run: 'node test/operations/quotas.mjs',
-      needs: ['KAFKA_HOME'],
+      needs: ['java', 'mvn'],
+      isAlone: true,
     },
     {
       name: 'compression',
@@ -939,17 +940,23 @@ const REAL_PROCESSES = tier(
     },
     {
       name: 'objects:minio',
-      about: 'a 20 GiB topic on a 2 GiB disk, and its backups; it takes 65 GiB',
-      run: ['run', 'replay', 'restore'].map((name) => `node test/objects/minio/${name}.mjs`),
+      about: "a topic of ten times its disk, and its backups, which take three times its size; size: the disk's MiB",
+      size: 2048,
+      run: ({ size }) =>
+        [`run.mjs ${10 * size} ${size}`, 'replay.mjs', 'restore.mjs'].map(
+          (words) => `node test/objects/minio/${words}`,
+        ),
       needs: ['root', 'java', 'minio'],
     },
     {
       name: 'soak',
-      about: 'real processes under faults, with new seeds for three hours',
-      run: [
-        ...['kill', 'net', 'net --packets', 'disk', 'tier', 'power --nodes 1'],
-        ...['ext4', 'xfs', 'btrfs'].map((name) => `power --fs ${name}`),
-      ].map((level) => `${torture} ${level} --strikes 30 --patience 15m --budget 20m`),
+      about: 'real processes under faults, with new seeds; size: minutes for each of nine kinds of fault',
+      size: 20,
+      run: ({ size }) =>
+        [
+          ...['kill', 'net', 'net --packets', 'disk', 'tier', 'power --nodes 1'],
+          ...['ext4', 'xfs', 'btrfs'].map((name) => `power --fs ${name}`),
+        ].map((level) => `${torture} ${level} --strikes 30 --patience 15m --budget ${size}m`),
       inputs: null,
       needs: ['root'],
     },

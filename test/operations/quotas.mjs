@@ -1,7 +1,7 @@
-// kafka-configs.sh sets a quota. A greedy producer must then get it within 10 %, over Kafka (the Java client) and over AMQP, and a light
-// producer beside it may have at most twice the p99 that it has alone. Run it on an idle machine. It exits with 3 without KAFKA_HOME.
+// Kafka's config tool sets a quota. A greedy producer must then get it within 10 %, over Kafka (the Java client) and over AMQP, and a light
+// producer beside it may have at most twice the p99 that it has alone. Run it on an idle machine. It needs Java and Maven.
 //
-//   KAFKA_HOME=/opt/kafka node test/operations/quotas.mjs [seconds for each measurement, default 15]
+//   node test/operations/quotas.mjs [seconds for each measurement, default 15]
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -11,7 +11,9 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import amqp from 'amqplib';
 import kafkajs from 'kafkajs';
-import { root, skip } from '../deploy/tools.mjs';
+import { install } from '../../dist/bench/peers/install.js';
+import { JAVA_TOOLS } from '../clients/kafka/suite.mjs';
+import { root } from '../deploy/tools.mjs';
 
 const RATE = 2 ** 20;
 const BODY = Buffer.alloc(1000);
@@ -27,8 +29,7 @@ if (process.argv[2] === 'flood') {
 }
 
 const seconds = Number(process.argv[2] ?? 15);
-const { KAFKA_HOME } = process.env;
-if (KAFKA_HOME === undefined) skip("needs KAFKA_HOME, with Kafka's tools");
+const jars = join(install(JAVA_TOOLS, console.log), 'libs', '*');
 const folder = mkdtempSync(join(tmpdir(), 'varve-quotas-'));
 const children = [];
 process.on('exit', () => {
@@ -36,12 +37,21 @@ process.on('exit', () => {
   rmSync(folder, { recursive: true, force: true, maxRetries: 5 });
 });
 for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => process.exit(130));
-const env = { ...process.env, KAFKA_JVM_PERFORMANCE_OPTS: '-XX:TieredStopAtLevel=1 -XX:+UseSerialGC' };
+
+/** The arguments of `java` for one of Kafka's command-line tools. */
+const kafkaTool = (mainClass, words) => [
+  '-XX:TieredStopAtLevel=1',
+  '-XX:+UseSerialGC',
+  '-cp',
+  jars,
+  mainClass,
+  ...words.split(' '),
+];
 
 /** The Java client warns of every throttled response, so only Node.js programs keep their log. */
 function start(command, words, output = 'ignore') {
   const log = command === process.execPath ? 'inherit' : 'ignore';
-  children.push(spawn(command, words, { cwd: folder, env, stdio: ['ignore', output, log] }));
+  children.push(spawn(command, words, { cwd: folder, stdio: ['ignore', output, log] }));
   return children.at(-1);
 }
 
@@ -73,9 +83,12 @@ for (const queue of ['greedy', 'light']) await channel.assertQueue(queue);
 
 const configs = (words) =>
   execFileSync(
-    join(KAFKA_HOME, 'bin/kafka-configs.sh'),
-    `--bootstrap-server ${bootstrap} --command-config light --entity-type users ${words}`.split(' '),
-    { cwd: folder, env, encoding: 'utf8' },
+    'java',
+    kafkaTool(
+      'org.apache.kafka.tools.ConfigCommand',
+      `--bootstrap-server ${bootstrap} --command-config light --entity-type users ${words}`,
+    ),
+    { cwd: folder, encoding: 'utf8' },
   );
 configs(`--entity-name greedy --alter --add-config producer_byte_rate=${RATE}`);
 assert.match(configs('--describe'), /user-principal 'greedy' are producer_byte_rate=1048576/);
@@ -84,9 +97,10 @@ const PROTOCOLS = {
   Kafka: {
     flood: () =>
       start(
-        join(KAFKA_HOME, 'bin/kafka-producer-perf-test.sh'),
-        `--topic greedy --num-records 1000000000 --record-size ${BODY.length} --throughput -1 --command-config greedy --bootstrap-server ${bootstrap}`.split(
-          ' ',
+        'java',
+        kafkaTool(
+          'org.apache.kafka.tools.ProducerPerformance',
+          `--topic greedy --num-records 1000000000 --record-size ${BODY.length} --throughput -1 --command-config greedy --bootstrap-server ${bootstrap}`,
         ),
       ),
     count: async () => Number((await admin.fetchTopicOffsets('greedy'))[0].high),

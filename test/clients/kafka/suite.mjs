@@ -36,7 +36,7 @@ export const JAVA_CLIENT = mavenPackage('kafka-clients-4.4.0', [
   'org.slf4j:slf4j-simple:1.7.36',
 ]);
 
-const JAVA_TOOLS = mavenPackage('kafka-tools-4.4.0', [
+export const JAVA_TOOLS = mavenPackage('kafka-tools-4.4.0', [
   'org.apache.kafka:kafka-tools:4.4.0',
   'org.slf4j:slf4j-simple:1.7.36',
 ]);
