@@ -40,6 +40,26 @@ async function consume(consumer, topic, options) {
   return records;
 }
 
+/**
+ * Returns a function that waits for the fetches that are open when it is called. Under the consumer protocol, this client gives up a
+ * partition without dropping its open fetches, and delivers what they bring. It does so on Kafka too.
+ */
+function watchFetches(consumer) {
+  const open = new Set();
+  const fetch = consumer.fetch.bind(consumer);
+  consumer.fetch = (request, callback) => {
+    open.add(request);
+    fetch(request, (...result) => {
+      open.delete(request);
+      callback(...result);
+    });
+  };
+  return () => {
+    const earlier = [...open];
+    return until('the open fetches', () => !earlier.some((request) => open.has(request)));
+  };
+}
+
 async function committed(consumer, topic, count) {
   return (await consumer.listCommittedOffsets({ topics: [{ topic, partitions: range(count, (i) => i) }] })).get(topic);
 }
@@ -77,8 +97,10 @@ async function group(groupProtocol = 'classic') {
     return span(records.splice(0).map(({ offset }) => Number(offset)));
   };
   const [a, b] = range(2, () => newConsumer(name, { groupProtocol }));
+  const whenFetchesEnd = watchFetches(a);
   const [ofA, ofB] = [await consume(a, topic), await consume(b, topic)];
   await until('two partitions each', () => owned(a) === 2 && owned(b) === 2);
+  await whenFetchesEnd();
   await write();
   await until('20 records', () => ofA.length + ofB.length >= 20);
   print(`${name} first member`, await commit(ofA));
