@@ -130,6 +130,18 @@ test('a client that the server has disconnected does not recover', async () => {
   expect((await connect(a, ticket)).remote.recovered).toBe(false);
 });
 
+test('a repeated close of the adapter waits until the sessions are stored', async () => {
+  const { b, first, sessions } = await start();
+  const closeTable = vi.spyOn(Table.prototype, 'close');
+  onTestFinished(() => closeTable.mockRestore());
+  first.remote.data.user = 'grace';
+  const { adapter } = b.sockets;
+  void b.close();
+  await adapter.close();
+  expect(closeTable.mock.settledResults).toMatchObject([{ type: 'fulfilled' }]);
+  expect(String(await sessions.values({ valueEncoding: 'buffer' }).all())).toContain('grace');
+});
+
 test('a session is renewed while its socket is connected, and expires afterwards', async () => {
   const { first, sessions, written } = await start({ maxDisconnectionDuration: 50 });
   for (let i = 0; i < 3; i++) await written(await sessions.revision());

@@ -26,6 +26,7 @@ export class NamespaceAdapter extends Adapter {
   readonly #recovery: Recovery | undefined;
   readonly #onClose: () => Promise<void>;
   readonly #connected = new WeakSet<Socket>();
+  #closed: Promise<void> | undefined;
 
   constructor(nsp: Namespace, link: ServerLink, recovery: Recovery | undefined, onClose: () => Promise<void>) {
     super(nsp);
@@ -36,8 +37,10 @@ export class NamespaceAdapter extends Adapter {
       this.on(event, (room: string, sid: string) => recovery?.changeRoom(sid, room));
   }
 
+  /** Socket.IO 4.7 does not wait for this call, so an application that must wait repeats it. */
   override close(): Promise<void> {
-    return this.#onClose();
+    this.#closed ??= this.#onClose();
+    return this.#closed;
   }
 
   override async serverCount(): Promise<number> {
