@@ -17,12 +17,17 @@ const UNRELEASED_ID = 60_000;
 /** The calls after which Aedes may send something. */
 const AWAITED = ['outgoingUpdate', 'outgoingClearMessageId', 'outgoingStream', 'createRetainedStreamCombi', 'delWill'];
 
-/** Repairs the reference in one place: it takes any two PUBRELs for the same packet, since neither has a `brokerId`. */
+/**
+ * Repairs the reference in two places. It takes any two PUBRELs for the same packet, since neither has a `brokerId`. And Aedes 1.0 never
+ * calls `cleanIncoming`, so a clean session would drop a message of QoS 2 whose id an earlier session had not released.
+ */
 export function inMemory() {
   const persistence = memory();
   const update = persistence.outgoingUpdate.bind(persistence);
   persistence.outgoingUpdate = (client, packet) =>
     update(client, packet.cmd === 'pubrel' ? { ...packet, brokerId: Symbol() } : packet);
+  const clean = persistence.cleanSubscriptions.bind(persistence);
+  persistence.cleanSubscriptions = (client) => Promise.all([clean(client), persistence.cleanIncoming(client)]);
   return { persistence };
 }
 
