@@ -17,12 +17,13 @@ const SEEDS_THAT_MUST_COVER = 500;
 
 export function progressLine({ seeds, simulatedMs, tookMs, failures }: Played): string {
   const hours = simulatedMs / HOUR_MS;
+  const simulated = hours < 1 ? `${duration(simulatedMs / 1000)} simulated` : `${hours.toFixed(1)} simulated hours`;
   // Show failed seeds at once, so that debugging can start while the others run.
   const failed =
     failures.length === 0 ? '' : `, ${failures.length} FAILED (${failures.map(({ seed }) => seed).join()})`;
   return (
-    `${whole(seeds)} ${seeds === 1 ? 'seed' : 'seeds'}${failed}, ${hours.toFixed(1)} simulated hours ` +
-    `(${(hours / (tookMs / MINUTE_MS)).toFixed(1)} per minute) in ${duration(tookMs / 1000)}`
+    `${whole(seeds)} ${seeds === 1 ? 'seed' : 'seeds'}${failed}, ${simulated} ` +
+    `(${(hours / (tookMs / MINUTE_MS)).toFixed(1)} hours per minute) in ${duration(tookMs / 1000)}`
   );
 }
 
