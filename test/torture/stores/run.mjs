@@ -121,6 +121,8 @@ for (const [name, setting, expected, ...flags] of RUNS) {
   const file = join(cwd, `${name}.mjs`);
   const args = [program, 'torture', '--target', file, '--setting', setting, '--seed', '1', ...flags];
   const { result, tookMs, text } = await timed(() => spawnSync(process.execPath, args, { ...user, encoding: 'utf8' }));
+  // A signal is handled only when the event loop turns. Without this, the next store would start, and the disks stay mounted.
+  await delay(10);
   const { status, stdout, stderr } = result;
   const isSlow = tookMs > RUN_MS_MAX;
   console.log(`${name} ${setting}: exit code ${status}, expected ${expected}, in ${text}${isSlow ? ', SLOW' : ''}`);
