@@ -1,5 +1,6 @@
 // Crash bugs that published stores have had and fixed, each with a version from before and after the fix. `promises` are those that the
 // fixed version makes under the setting. `finding` matches the names of the findings that are this bug.
+// `isMissed` marks one that the guide reports as missed.
 // The comments also give the causes of the findings that both versions have.
 const SURVIVES_KILLS = { flush: 'none' };
 const FILE_PER_KEY = { flush: 'none', ordered: false };
@@ -50,6 +51,7 @@ export const BUGS = {
     buggy: '1.1.3',
     fixed: '1.2.0',
     finding: /^crash-states:\w+:no-write:write-db.wal:/,
+    isMissed: true,
   },
   // The bug: the directory is not synced.
   atomicwrites: {
