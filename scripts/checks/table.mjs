@@ -610,8 +610,9 @@ const SIMULATIONS = tier(
     },
     {
       name: 'calls',
-      about: 'an error at every file system call of every workload',
-      run: `CALLS_STRIDE=1 ${fullSize} test/torture/images/calls`,
+      about: 'an error at every file system call of every workload; size: one call in this many',
+      size: 1,
+      run: ({ size }) => `CALLS_STRIDE=${size} ${fullSize} test/torture/images/calls`,
     },
     {
       name: 'corruption:cluster',
