@@ -93,7 +93,7 @@ test.skipIf(missing)(
     });
     const offline = await varve('partition', 'recover', PARTITION);
     expect(offline.stdout).toMatch(
-      /nobody leads[\s\S]*OFFLINE: .* lost power[\s\S]*varve partition recover bench-async-0 --allow/,
+      /no leader[\s\S]*OFFLINE: .* lost unflushed data[\s\S]*varve partition recover bench-async-0 --allow/,
     );
     expect(offline.code).toBe(1);
 
