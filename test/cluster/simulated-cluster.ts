@@ -110,14 +110,15 @@ export class SimulatedCluster {
     return new Prng(this.#random.below(2 ** 32));
   }
 
-  /** A second machine with the configuration of a node and an empty disk. It is not started, and is not one of `nodes`. */
+  /** A second machine with the id of a node, an address of its own and an empty disk. It is not started, and is not one of `nodes`. */
   twinOf(id: number): SimNode {
     this.#createNode(this.nodes.length, id, `twin${id}`);
     return this.nodes.pop();
   }
 
   #createNode(peerCount: number, id = this.nodes.length + 1, host = `n${id}`): SimNode {
-    const peers = Array.from({ length: peerCount }, (_, i) => ({ id: i + 1, host: `n${i + 1}`, port: PORT }));
+    const hostOf = (peer: number) => (peer === id ? host : `n${peer}`);
+    const peers = Array.from({ length: peerCount }, (_, i) => ({ id: i + 1, host: hostOf(i + 1), port: PORT }));
     const port = PORT;
     const machine = new SimMachine(this.#loop, host, this.nodes.length + 1, this.#fork());
     machine.site = this.#siteOf?.(id);

@@ -279,6 +279,8 @@ test('a second process with the id of a node stops healing, so it does not get t
       while ((await admin.describeCluster()).nodes[2].directory !== twin.directory) await cluster.sleep(500);
       await cluster.sleep(AFTER_MS);
       expect(eventsOf(cluster, 'healing-started')).toEqual([]);
+      // Only the halt has kept the replicas back: once it ends, they move.
+      await cluster.until(() => reasonsOf(cluster).includes('empty-disk'));
     },
     () => ({ healAfterMs: 4 * AFTER_MS }),
   ));
