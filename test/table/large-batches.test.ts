@@ -1,5 +1,5 @@
 // Batches, values and clears that exceed one log entry or one turn of the event loop.
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { pack, unpack } from '../../src/machine/values.js';
 import { eventually, sleep, until } from '../cluster/harness.js';
 import { sized } from '../size.js';
@@ -45,9 +45,23 @@ test('a large batch continues on the next leader, and it and a large clear are o
   expect([(await watch.next()).value.changes.length, await table.revision()]).toEqual([10_000, 2]);
 });
 
-test('no read runs between the slices of a large batch', async () => {
+test('a read that follows a large batch sees all of it', async () => {
   const table = localTable();
   expect(await Promise.all([table.batch(BATCH), table.has('k009999')])).toEqual([undefined, true]);
+});
+
+test('no read runs between the slices of a large batch', async () => {
+  const { cluster, table } = await simulateTable(1);
+  const running = cluster.node(1).machine('kv', 0).local;
+  const applySlice = running.machine.applySlice.bind(running.machine);
+  const sawPart: Promise<boolean>[] = [];
+  vi.spyOn(running.machine, 'applySlice').mockImplementation(() => {
+    applySlice();
+    sawPart.push(running.query(({ isApplying }) => isApplying));
+  });
+  await table.batch(BATCH);
+  expect(sawPart.length).toBeGreaterThan(1);
+  expect(await Promise.all(sawPart)).not.toContain(true);
 });
 
 test('a large value is copied forward in pieces, and keeps its revision and expiry', async () => {
