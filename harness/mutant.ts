@@ -54,8 +54,8 @@ export const MUTANTS = {
   'amqp-hides-redelivery': {
     about: 'the AMQP listener does not flag redeliveries',
     file: 'src/brokers/amqp/server/consumers.js',
-    right: 'deliveryTag, redelivered, envelope',
-    wrong: 'deliveryTag, false, envelope',
+    right: 'deliveryTag, redelivered, envelope);',
+    wrong: 'deliveryTag, false, envelope);',
   },
   'amqp-confirms-early': {
     about: 'the AMQP listener confirms a message before it is stored',

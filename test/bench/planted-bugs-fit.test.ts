@@ -5,14 +5,14 @@ import { join } from 'node:path';
 import { transformSync } from 'esbuild';
 import { expect, test } from 'vitest';
 import { MUTANTS } from '../../harness/mutant.js';
+import { compiled } from '../../harness/package-root.js';
 import { chooseForCommit, isQuick, isSafety, loadMutants } from '../../scripts/mutant-choice.mjs';
 
 const root = join(import.meta.dirname, '../..');
 
-test.each(Object.entries(MUTANTS))('the planted bug %s applies to the current source', (_, mutant) => {
+test.each(Object.entries(MUTANTS))('the planted bug %s applies to the compiled code', (_, mutant) => {
   for (const { file, right } of [mutant, mutant.also ?? mutant]) {
-    const source = readFileSync(new URL(`../../${file.replace(/\.js$/, '.ts')}`, import.meta.url), 'utf8');
-    expect(source.split(right).length - 1).toBe(1);
+    expect(readFileSync(compiled(file), 'utf8').split(right).length - 1).toBe(1);
   }
 });
 
