@@ -1,6 +1,7 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
+import activemq from './activemq/differences.mjs';
 import { compare, parseAnswers, parseDifferences } from './answers.mjs';
 import { currentPage, PROTOCOLS, pageOf } from './programs/manual.mjs';
 
@@ -37,6 +38,17 @@ test('each listed difference has a reason', () => {
     if (!existsSync(file)) continue;
     expect(parseDifferences(readFileSync(file, 'utf8')).filter(({ reason }) => !reason)).toEqual([]);
   }
+});
+
+test("ActiveMQ's double count at a close excuses neither a missing mark nor another message", () => {
+  const { explains } = activemq.find(({ difference }) => difference === 'A closing connection counts a delivery once');
+  const opened = [0, 1].map((consumer) => ({ op: 'open', consumer }));
+  const place = { earlier: [...opened, { op: 'receive' }, { op: 'reconnect' }], earlierLines: ['m1 q'] };
+  expect(explains('[m1 q delivery=2, m2 q]', '[m1 q delivery=3, m2 q delivery=2]', place)).toBe(true);
+  expect(explains('m1 q', 'm1 q delivery=2', place)).toBe(false);
+  expect(explains('m1 q delivery=2', 'm1 q delivery=4', place)).toBe(false);
+  expect(explains('m2 q', 'm3 q delivery=2', place)).toBe(false);
+  expect(explains('m2 q', 'm2 q delivery=2', { ...place, earlier: opened })).toBe(false);
 });
 
 test.each(PROTOCOLS)(

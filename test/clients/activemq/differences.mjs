@@ -15,6 +15,15 @@ function withoutExtraDeliveries(line, { isReference, expected }) {
   );
 }
 
+const COUNT = / delivery=\d+/g;
+
+/** The delivery count of each message of a line, by its name. */
+function deliveryCounts(line) {
+  return new Map(
+    Array.from(line.matchAll(/\b(m\d+) \S+(?: delivery=(\d+))?/g), ([, id, count = 1]) => [id, Number(count)]),
+  );
+}
+
 /** Whether a connection that had two consumers has closed after a receive. Its one last sequence number leaves messages in doubt. */
 function hasClosedInDoubt(steps) {
   const open = new Set();
@@ -72,6 +81,21 @@ export default [
       const first = earlier.findIndex(({ op, mode }) => op === 'undo' || mode === 'individual');
       const hasClosed = first >= 0 && earlier.slice(first).some(({ op }) => op === 'close' || op === 'reconnect');
       return hasClosed || hasClosedInDoubt(earlier) ? withoutExtraDeliveries(line, place) : line;
+    },
+  },
+  {
+    difference: 'A closing connection counts a delivery once',
+    notice:
+      "ActiveMQ can pass one consumer's messages to another consumer of that connection before it closes that too, and so count them again",
+    /** Varve's counts are lower by at most one, and every message that the application has seen is marked. */
+    explains(line, expected, { earlier, earlierLines }) {
+      if (!hasClosedInDoubt(earlier)) return false;
+      if (line.replace(COUNT, '') !== expected.replace(COUNT, '')) return false;
+      const expectedCounts = deliveryCounts(expected);
+      return [...deliveryCounts(line)].every(([id, count]) => {
+        const wasSeen = earlierLines.some((each) => each.startsWith(`${id} `));
+        return count >= expectedCounts.get(id) - 1 && (count > 1 || !wasSeen);
+      });
     },
   },
   {
