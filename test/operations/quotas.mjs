@@ -42,6 +42,7 @@ for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => process.exi
 const kafkaTool = (mainClass, words) => [
   '-XX:TieredStopAtLevel=1',
   '-XX:+UseSerialGC',
+  '-Dorg.slf4j.simpleLogger.defaultLogLevel=warn',
   '-cp',
   jars,
   mainClass,
