@@ -110,7 +110,7 @@ async function execute({ steps }, session, { pace, kill, isControl, expected, di
     const place = {
       step,
       earlier,
-      earlierLines: lines,
+      earlierLines: [...lines],
       laterLines: expected?.slice(at + 1),
       isAfterKill: earlier.some(({ op }) => op === 'kill'),
     };
