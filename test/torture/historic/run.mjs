@@ -85,7 +85,8 @@ async function outcomeOf(bug) {
     console.log(`  ${versions.join(' and ').padEnd(15)}  ${name}${isTheBug(name) ? '  (the bug)' : ''}`);
   }
   const isComplete = !fixed.failure && fixed.inconclusive.length === 0;
-  if (!isComplete || !before.some(isTheBug) || after.some(isTheBug)) return 'missed';
+  if (!isComplete) return 'inconclusive';
+  if (!before.some(isTheBug) || after.some(isTheBug)) return 'missed';
   return after.length === 0 ? 'told apart' : 'told apart, but the fixed version has other findings';
 }
 
