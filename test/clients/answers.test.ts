@@ -47,6 +47,7 @@ test("ActiveMQ's double count at a close excuses neither a missing mark nor anot
   expect(explains('[m1 q delivery=2, m2 q]', '[m1 q delivery=3, m2 q delivery=2]', place)).toBe(true);
   expect(explains('m1 q', 'm1 q delivery=2', place)).toBe(false);
   expect(explains('m1 q delivery=2', 'm1 q delivery=4', place)).toBe(false);
+  expect(explains('m2 topic://t', 'm2 topic://t delivery=2', place)).toBe(false);
   expect(explains('m2 q', 'm3 q delivery=2', place)).toBe(false);
   expect(explains('m2 q', 'm2 q delivery=2', { ...place, earlier: opened })).toBe(false);
 });

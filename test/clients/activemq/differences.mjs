@@ -89,7 +89,7 @@ export default [
       "ActiveMQ can pass one consumer's messages to another consumer of that connection before it closes that too, and so count them again",
     /** Varve's counts are lower by at most one, and every message that the application has seen is marked. */
     explains(line, expected, { earlier, earlierLines }) {
-      if (!hasClosedInDoubt(earlier)) return false;
+      if (!hasClosedInDoubt(earlier) || line.includes(' topic://')) return false;
       if (line.replace(COUNT, '') !== expected.replace(COUNT, '')) return false;
       const expectedCounts = deliveryCounts(expected);
       return [...deliveryCounts(line)].every(([id, count]) => {
