@@ -47,11 +47,17 @@ const FORGOTTEN: ChangeOutcome = [
 /** The bytes with which every encoded refusal begins. The slice cuts off the two empty strings, which are encoded as one byte each. */
 const REFUSAL_PREFIX = pack(['refused', '', '']).toString('latin1').slice(0, -2);
 
-interface Caller {
-  /** The latest `since` of the caller's changes. */
-  since: number;
-  /** The log's time at the caller's last change. */
-  appliedAt: number;
+/** When one or more callers were last active. */
+interface Activity {
+  /** The latest `since` of their changes. */
+  readonly since: number;
+  /** The log's time at their last change. */
+  readonly appliedAt: number;
+}
+
+const NO_ACTIVITY: Activity = { since: -1, appliedAt: -1 };
+
+interface Caller extends Activity {
   /** The caller no longer waits for the changes below this sequence number. */
   firstAwaited: number;
   /** The encoded outcomes by sequence number, as Latin-1 text, which keeps no buffer alive. Empty for a change that was given up. */
@@ -65,7 +71,7 @@ interface Caller {
 export interface AttemptTimes {
   /** The cluster's time when a node submitted the attempt. With `since`, it gives the change's age. */
   readonly submittedAt: number;
-  /** The time of its log entry. It decides when callers are forgotten, so a submitting node's wrong clock cannot bring that forward. */
+  /** The time of its log entry. */
   readonly logTime: number;
 }
 
@@ -77,40 +83,41 @@ type CallerRow = readonly [
   appliedAt: number,
 ];
 
-export type CallerSnapshot = readonly [forgottenUpTo: number, callers: readonly CallerRow[]];
+export type CallerSnapshot = readonly [evictedSince: number, callers: readonly CallerRow[], evictedAppliedAt: number];
 
 export class CallerTable {
   readonly #callers = new Map<string, Caller>();
-  /** The latest `since` of any caller that was forgotten for lack of room. */
-  #forgottenUpTo: number;
+  /** Stands for the callers that were forgotten for lack of room, and expires as the last of them would have. */
+  #evicted: Activity;
   #bytes = 0;
 
-  constructor([forgottenUpTo, callers]: CallerSnapshot = [-1, []]) {
-    this.#forgottenUpTo = forgottenUpTo;
+  constructor([evictedSince, callers, evictedAppliedAt]: CallerSnapshot = [-1, [], -1]) {
+    this.#evicted = { since: evictedSince, appliedAt: evictedAppliedAt };
     for (const [name, since, firstAwaited, outcomes, appliedAt] of callers)
       this.#add(name, { since, appliedAt, firstAwaited, outcomes: new Map(outcomes) });
   }
 
   /** Returns undefined until a change has been applied, so that a machine that gets no such changes keeps its snapshot format. */
   snapshot(): CallerSnapshot | undefined {
-    if (this.#callers.size === 0 && this.#forgottenUpTo < 0) return undefined;
+    if (this.#callers.size === 0 && this.#evicted.since < 0) return undefined;
     const callers = Array.from(this.#callers, ([name, { since, appliedAt, firstAwaited, outcomes }]) => {
       return [name, since, firstAwaited, [...outcomes], appliedAt] satisfies CallerRow;
     });
-    return [this.#forgottenUpTo, callers];
+    return [this.#evicted.since, callers, this.#evicted.appliedAt];
   }
 
   /** @param apply applies the command, and returns the machine's answer */
   once(
     [name, since, sequence, firstAwaited, failed]: ChangeId,
-    { submittedAt, logTime }: AttemptTimes,
+    times: AttemptTimes,
     apply: () => unknown,
   ): ChangeOutcome {
     const known = this.#callers.get(name);
     const earlier = known?.outcomes.get(sequence);
     if (earlier === '' || sequence < (known?.firstAwaited ?? 0)) return OUTDATED;
     if (earlier !== undefined) return unpack(Buffer.from(earlier, 'latin1')) as ChangeOutcome;
-    if (since <= this.#forgottenUpTo || submittedAt - since > MAX_AGE_MS) return FORGOTTEN;
+    if (hasExpired(this.#evicted, times)) this.#evicted = NO_ACTIVITY;
+    if (since <= this.#evicted.since || times.submittedAt - since > MAX_AGE_MS) return FORGOTTEN;
 
     const answer = apply();
     const outcome: ChangeOutcome =
@@ -120,14 +127,14 @@ export class CallerTable {
     outcomes.set(sequence, pack(outcome, 'answer').toString('latin1'));
     const caller: Caller = {
       since: Math.max(since, known?.since ?? since),
-      appliedAt: logTime,
+      appliedAt: times.logTime,
       firstAwaited: Math.max(firstAwaited, known?.firstAwaited ?? 0),
       outcomes,
     };
     for (const each of outcomes.keys()) if (each < caller.firstAwaited) outcomes.delete(each);
     this.#remove(name);
     this.#add(name, caller);
-    for (const [other, each] of this.#callers) if (logTime - each.appliedAt > MAX_AGE_MS) this.#remove(other);
+    for (const [other, each] of this.#callers) if (hasExpired(each, times)) this.#remove(other);
     while (this.#bytes > MAX_BYTES) this.#forgetOldest();
     return outcome;
   }
@@ -140,8 +147,11 @@ export class CallerTable {
     let oldest: [string, Caller] | undefined;
     for (const row of this.#callers) if (oldest === undefined || row[1].since < oldest[1].since) oldest = row;
     invariant(oldest !== undefined, 'an empty table of callers takes no bytes');
-    const [name, { since }] = oldest;
-    this.#forgottenUpTo = Math.max(this.#forgottenUpTo, since);
+    const [name, { since, appliedAt }] = oldest;
+    this.#evicted = {
+      since: Math.max(this.#evicted.since, since),
+      appliedAt: Math.max(this.#evicted.appliedAt, appliedAt),
+    };
     this.#remove(name);
   }
 
@@ -162,6 +172,14 @@ export class CallerTable {
 export function answerOf(outcome: ChangeOutcome): unknown {
   if (outcome[0] === 'applied') return outcome[1];
   throw new VarveError(outcome[1], outcome[2]);
+}
+
+/**
+ * Both times must show that a day has passed, since either can jump: the log's with one entry under a wrong clock, and the attempt's with the
+ * submitting node's clock. A `since` more than a day in the future came from a wrong clock, and would otherwise stay until that day.
+ */
+function hasExpired({ since, appliedAt }: Activity, { submittedAt, logTime }: AttemptTimes): boolean {
+  return logTime - appliedAt > MAX_AGE_MS && Math.abs(submittedAt - since) > MAX_AGE_MS;
 }
 
 function bytesOf({ outcomes }: Caller): number {

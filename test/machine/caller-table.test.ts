@@ -7,6 +7,8 @@ import { CallerTable } from '../../src/machine/caller-table.js';
 import { pack, unpack } from '../../src/machine/values.js';
 import { systemEnvironment } from '../../src/system/environment.js';
 
+const DAY_MS = 86_400_000;
+
 const restored = (table: CallerTable) => new CallerTable(unpack(pack(table.snapshot())));
 const callerOf = (number: number) => `${number}`.padStart(24, '0');
 const at = (submittedAt: number, logTime = submittedAt) => ({ submittedAt, logTime });
@@ -92,7 +94,6 @@ test('a full table forgets its oldest callers and refuses their copies, but a wr
 });
 
 test('a caller is forgotten after a day, its copies stay refused, and a corrected clock locks nobody out', () => {
-  const DAY_MS = 86_400_000;
   const table = new CallerTable();
   const idOf = (caller: number, since: number) => [callerOf(caller), since, 0, 0, []];
   const change = (caller: number, time: number) => table.once(idOf(caller, time), at(time), () => caller);
@@ -108,20 +109,41 @@ test('a caller is forgotten after a day, its copies stay refused, and a correcte
 });
 
 test('a replica that was restored from a snapshot forgets the same callers by age', () => {
-  const DAY_MS = 86_400_000;
   const table = new CallerTable();
-  const change = (replica: CallerTable, caller: number, logTime: number) =>
-    replica.once([callerOf(caller), 1000, 0, 0, []], at(1000, logTime), () => caller);
-  change(table, 1, DAY_MS);
-  change(table, 2, DAY_MS + 1);
+  const change = (replica: CallerTable, caller: number, time: number, logTime: number) =>
+    replica.once([callerOf(caller), time, 0, 0, []], at(time, logTime), () => caller);
+  change(table, 1, 1000, DAY_MS);
+  change(table, 2, 1000, DAY_MS + 1);
   for (const replica of [restored(table), table]) {
-    change(replica, 3, 2 * DAY_MS + 1);
+    change(replica, 3, 2 * DAY_MS, 2 * DAY_MS + 1);
     expect(replica.snapshot()[1].map(([name]) => name)).toEqual([2, 3].map(callerOf));
   }
 });
 
+test("a jump of the log's time between a change and its retry does not get it applied twice", () => {
+  const table = new CallerTable();
+  const first = [callerOf(1), 1000, 0, 0, []];
+  table.once(first, at(1000), () => 1);
+  table.once([callerOf(2), 9000, 0, 0, []], at(9000, 2 * DAY_MS), () => 2);
+  expect(table.once(first, at(11_000, 2 * DAY_MS), never)).toEqual(['applied', 1]);
+});
+
+test('a table that overflowed while the clocks were a year ahead takes changes again after a day', () => {
+  const YEAR_MS = 365 * DAY_MS;
+  const table = new CallerTable();
+  for (let caller = 1; caller <= 300; caller++)
+    table.once([callerOf(caller), YEAR_MS, caller, 0, []], at(YEAR_MS), () => 'x'.repeat(10_000));
+  const changeAfter = (replica: CallerTable, ms: number) =>
+    replica.once([callerOf(0), ms, 0, 0, []], at(ms, YEAR_MS + ms), () => 0);
+  for (const replica of [restored(table), table]) {
+    expect(changeAfter(replica, DAY_MS)[1]).toBe('OUTCOME_UNKNOWN');
+    expect(changeAfter(replica, DAY_MS + 1)).toEqual(['applied', 0]);
+    expect(replica.snapshot()[1].map(([name]) => name)).toEqual([callerOf(0)]);
+  }
+});
+
 test('a submitting node whose clock is a year behind or ahead gets no change applied twice', () => {
-  const YEAR_MS = 365 * 86_400_000;
+  const YEAR_MS = 365 * DAY_MS;
   const clocks = [YEAR_MS, 2 * YEAR_MS, 3 * YEAR_MS];
   let table = new CallerTable();
   const submit = (caller: number, apply: () => unknown) =>
