@@ -203,6 +203,12 @@ export default {
     (name) =>
       new ProgramSession(addresses, name),
 
+  /**
+   * A restarted quorum queue serves new consumers before it has learnt that its old ones are gone, so their messages return at a random
+   * moment. RabbitMQ's answers are taken once no queue has a consumer. Varve must give the same ones without that wait.
+   */
+  hasReferenceRecovered: (line) => !/=\d+\/[1-9]/.test(line),
+
   async startReference(context) {
     const address = `127.0.0.1:${await freePorts(1)}`;
     const server = await startSingleRabbitmq(context, [`listeners.tcp.1 = ${address}`], []);

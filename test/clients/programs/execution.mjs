@@ -57,7 +57,9 @@ export async function runPrograms(protocol, start, programs, pace, expectedOf = 
     const run = async (program, kill) => {
       const session = open(`p${program.seed}`);
       const isControl = start === protocol.startReference;
-      const options = { pace, kill, isControl, expected: expectedOf(program), differences: protocol.differences };
+      const { differences, hasReferenceRecovered } = protocol;
+      const hasRecovered = isControl ? hasReferenceRecovered : undefined;
+      const options = { pace, kill, hasRecovered, isControl, expected: expectedOf(program), differences };
       results.set(program, await execute(program, session, options).finally(() => endsInTime(session.close())));
     };
     await inParallel(
@@ -92,7 +94,7 @@ async function runAroundKill(broker, programs, run) {
   await Promise.all([killed, ...runs]);
 }
 
-async function execute({ steps }, session, { pace, kill, isControl, expected, differences }) {
+async function execute({ steps }, session, { pace, kill, hasRecovered, isControl, expected, differences }) {
   const lines = [];
   for (const [at, step] of steps.entries()) {
     if (step.op === 'kill') await kill();
@@ -100,6 +102,7 @@ async function execute({ steps }, session, { pace, kill, isControl, expected, di
       const difference = expected && { at, expected, seen: 'no answer' };
       return { lines: steps.map((_, i) => lines[i] ?? 'no answer'), difference };
     }
+    if (step.op === 'kill' && hasRecovered !== undefined) await whenSeen(session, hasRecovered, pace);
     // A client that recovers does not wait for the broker to settle, and the next line covers these steps.
     if (step.isHurried) {
       lines.push('');
