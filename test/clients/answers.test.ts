@@ -2,6 +2,7 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import activemq from './activemq/differences.mjs';
+import amqp from './amqp/differences.mjs';
 import { compare, parseAnswers, parseDifferences } from './answers.mjs';
 import { currentPage, PROTOCOLS, pageOf } from './programs/manual.mjs';
 
@@ -50,6 +51,18 @@ test("ActiveMQ's double count at a close excuses neither a missing mark nor anot
   expect(explains('m2 topic://t', 'm2 topic://t delivery=2', place)).toBe(false);
   expect(explains('m2 q', 'm3 q delivery=2', place)).toBe(false);
   expect(explains('m2 q', 'm2 q delivery=2', { ...place, earlier: opened })).toBe(false);
+});
+
+test("RabbitMQ's later message under a global prefetch excuses no later message of Varve", () => {
+  const { explains } = amqp.find(({ difference }) => difference.endsWith('first also under a global prefetch'));
+  const place = { step: { op: 'basic.recover' }, earlier: [{ op: 'basic.qos', global: true }] };
+  const inOrder = 'c0: m1 /q redelivered, m2 /q redelivered';
+  const overtaken = 'c0: m1 /q redelivered, m4 /q';
+  expect(explains(inOrder, overtaken, place)).toBe(true);
+  expect(explains(overtaken, inOrder, place)).toBe(false);
+  expect(explains('c0: m1 /q redelivered', overtaken, place)).toBe(false);
+  expect(explains(inOrder, overtaken, { ...place, earlier: [] })).toBe(false);
+  expect(explains(inOrder, overtaken, { ...place, step: { op: 'publish' } })).toBe(false);
 });
 
 test.each(PROTOCOLS)(

@@ -224,11 +224,11 @@ export default [
     difference: 'A requeued message comes first also under a global prefetch',
     notice: 'RabbitMQ can fill the room with a later message',
     explains(line, expected, { step, earlier }) {
-      const [[own], [other]] = [line, expected].map(deliveriesOf);
-      const isGlobal = step.how === 'requeue' && earlier.some(({ global }) => global);
-      return (
-        isGlobal && own?.text.includes('redelivered') && other !== undefined && !other.text.includes('redelivered')
-      );
+      const requeues = step.how === 'requeue' || step.op === 'basic.recover';
+      const [seen, wanted] = [line, expected].map(deliveriesOf);
+      const at = seen.findIndex(({ id }, i) => id !== wanted[i]?.id);
+      if (!requeues || !earlier.some(({ global }) => global) || wanted[at] === undefined) return false;
+      return seen[at].text.includes('redelivered') && !wanted[at].text.includes('redelivered');
     },
   },
   {
