@@ -6,7 +6,7 @@
  *   was applied before                                             gets the first answer again
  *   was given up before its caller began one that is applied here  is refused
  *   began no later than a change of a caller that was evicted      is refused, since either case above may apply
- *   began more than a day before this attempt was submitted        is refused likewise, since callers are forgotten after a day
+ *   began over half a day before this attempt was submitted        is refused likewise, since callers are forgotten after a day
  *   is any other                                                   is applied
  *
  * A session (session-table.ts) cannot do this job. It belongs to one state machine and allows no gap in its sequence numbers. But a client
@@ -21,8 +21,12 @@ import { pack, unpack } from './values.js';
  * so the value is part of the log's format.
  */
 const MAX_BYTES = 2 * 1024 * 1024;
-/** How long a caller is remembered after its last change was applied. It is part of the log's format too. */
+/** How long a caller is remembered after its last change was applied. This and the next two are part of the log's format too. */
 const MAX_AGE_MS = 86_400_000;
+/** The oldest change that is applied. The rest of the day is left for its attempt to get from the submitting node to the log. */
+const MAX_CHANGE_AGE_MS = MAX_AGE_MS / 2;
+/** How far a `since` may be ahead of another node's time before one of the two counts as wrong. */
+const MAX_SKEW_MS = 60_000;
 const CALLER_BYTES = 128;
 const OUTCOME_BYTES = 32;
 /** The size that is counted for any refusal. Replicas of two releases may word one differently, and must still forget the same callers. */
@@ -116,9 +120,11 @@ export class CallerTable {
     const earlier = known?.outcomes.get(sequence);
     if (earlier === '' || sequence < (known?.firstAwaited ?? 0)) return OUTDATED;
     if (earlier !== undefined) return unpack(Buffer.from(earlier, 'latin1')) as ChangeOutcome;
-    if (hasExpired(this.#evicted, times)) this.#evicted = NO_ACTIVITY;
-    if (since <= this.#evicted.since || times.submittedAt - since > MAX_AGE_MS) return FORGOTTEN;
+    const evicted = hasExpired(this.#evicted, times) ? NO_ACTIVITY : this.#evicted;
+    if (since <= evicted.since || times.submittedAt - since > MAX_CHANGE_AGE_MS) return FORGOTTEN;
 
+    // Only an applied change forgets anything, since a refused attempt may carry a wrong clock.
+    this.#evicted = evicted;
     const answer = apply();
     const outcome: ChangeOutcome =
       answer instanceof VarveError ? ['refused', answer.code, answer.message] : ['applied', answer];
@@ -176,10 +182,11 @@ export function answerOf(outcome: ChangeOutcome): unknown {
 
 /**
  * Both times must show that a day has passed, since either can jump: the log's with one entry under a wrong clock, and the attempt's with the
- * submitting node's clock. A `since` more than a day in the future came from a wrong clock, and would otherwise stay until that day.
+ * submitting node's clock. A `since` that is still in the future came from a wrong clock, and would otherwise stay until then.
  */
 function hasExpired({ since, appliedAt }: Activity, { submittedAt, logTime }: AttemptTimes): boolean {
-  return logTime - appliedAt > MAX_AGE_MS && Math.abs(submittedAt - since) > MAX_AGE_MS;
+  const age = submittedAt - since;
+  return logTime - appliedAt > MAX_AGE_MS && (age > MAX_AGE_MS || age < -MAX_SKEW_MS);
 }
 
 function bytesOf({ outcomes }: Caller): number {

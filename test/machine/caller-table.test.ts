@@ -128,18 +128,37 @@ test("a jump of the log's time between a change and its retry does not get it ap
   expect(table.once(first, at(11_000, 2 * DAY_MS), never)).toEqual(['applied', 1]);
 });
 
-test('a table that overflowed while the clocks were a year ahead takes changes again after a day', () => {
-  const YEAR_MS = 365 * DAY_MS;
+function overflowedAt(time: number) {
   const table = new CallerTable();
   for (let caller = 1; caller <= 300; caller++)
-    table.once([callerOf(caller), YEAR_MS, caller, 0, []], at(YEAR_MS), () => 'x'.repeat(10_000));
+    table.once([callerOf(caller), time, 0, 0, []], at(time), () => 'x'.repeat(10_000));
+  return table;
+}
+
+test.each([1.5, 365])('a table that overflowed with clocks %d days ahead takes changes again after a day', (days) => {
+  const leadMs = days * DAY_MS;
+  const table = overflowedAt(leadMs);
   const changeAfter = (replica: CallerTable, ms: number) =>
-    replica.once([callerOf(0), ms, 0, 0, []], at(ms, YEAR_MS + ms), () => 0);
+    replica.once([callerOf(0), ms, 0, 0, []], at(ms, leadMs + ms), () => 0);
   for (const replica of [restored(table), table]) {
     expect(changeAfter(replica, DAY_MS)[1]).toBe('OUTCOME_UNKNOWN');
     expect(changeAfter(replica, DAY_MS + 1)).toEqual(['applied', 0]);
     expect(replica.snapshot()[1].map(([name]) => name)).toEqual([callerOf(0)]);
   }
+});
+
+test("an evicted caller's retry stays refused after another retry under a wrong clock", () => {
+  const table = overflowedAt(1000);
+  for (const times of [at(2 * DAY_MS), at(2000, 2 * DAY_MS)])
+    expect(table.once([callerOf(1), 1000, 0, 0, []], times, never)[1]).toBe('OUTCOME_UNKNOWN');
+});
+
+test('a copy that is submitted just before its caller is forgotten is refused', () => {
+  const table = new CallerTable();
+  const first = [callerOf(1), 0, 0, 0, []];
+  table.once(first, at(0), () => 1);
+  table.once([callerOf(2), DAY_MS + 10, 0, 0, []], at(DAY_MS + 10), () => 2);
+  expect(table.once(first, at(DAY_MS - 10, DAY_MS + 20), never)[1]).toBe('OUTCOME_UNKNOWN');
 });
 
 test('a submitting node whose clock is a year behind or ahead gets no change applied twice', () => {
