@@ -1,5 +1,6 @@
 // Crash bugs that published stores have had and fixed, each with a version from before and after the fix. `promises` are those that the
 // fixed version makes under the setting. `finding` matches the names of the findings that are this bug.
+// `message` must match too, where another fault gives findings of the same name.
 // `isMissed` marks one that the guide reports as missed.
 // The comments also give the causes of the findings that both versions have.
 const SURVIVES_KILLS = { flush: 'none' };
@@ -18,10 +19,17 @@ export const BUGS = {
     fixed: 'v1.0.1-0.20210819022825-2ae1ddf74ef7',
     finding: /^crash-states:\w+:write-MANIFEST-N:after-creation/,
   },
-  // The bug: it does not open after a torn append.
+  // The bug: it does not open if its file ends within a record.
+  // crash:torn-write-db: nor does it if the last record ends in zeros, and then it says "invalid database".
   // loss:torn-write-db: without checksums, it serves a value with a page of zeros. Not on ext4.
   // fail-fsync:loss and fail-fsync:crash: it ignores the result of fsync.
-  'buntdb-71': { ...BUNTDB, buggy: 'v1.2.0', fixed: 'v1.2.3', finding: /^crash-states:crash:torn-write-db:/ },
+  'buntdb-71': {
+    ...BUNTDB,
+    buggy: 'v1.2.0',
+    fixed: 'v1.2.3',
+    finding: /^crash-states:crash:torn-write-db:/,
+    message: /unexpected EOF/,
+  },
   // The bug: it appends after a short write.
   'buntdb-72': { ...BUNTDB, buggy: 'v1.2.0', fixed: 'v1.2.3', finding: /^fail-write:\w+:no-write:write-db:/ },
   // The bug: the log is truncated before the database is synced.

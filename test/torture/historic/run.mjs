@@ -79,14 +79,17 @@ async function outcomeOf(bug) {
   const fixed = await reportOn(bug, bug.fixed, everything);
   const buggy = await reportOn(bug, bug.buggy, fixed.findings.length > 0 ? everything : []);
   const [before, after] = [buggy, fixed].map(({ findings }) => findings.map(({ name }) => name));
-  const isTheBug = (name) => bug.finding.test(name);
+  const isTheBug = ({ name, message }) => bug.finding.test(name) && (bug.message?.test(message) ?? true);
+  const [bugBefore, bugAfter] = [buggy, fixed].map(({ findings }) => findings.filter(isTheBug).map(({ name }) => name));
   for (const name of new Set([...before, ...after])) {
     const versions = [before.includes(name) && 'buggy', after.includes(name) && 'fixed'].filter(Boolean);
-    console.log(`  ${versions.join(' and ').padEnd(15)}  ${name}${isTheBug(name) ? '  (the bug)' : ''}`);
+    const mark = [...bugBefore, ...bugAfter].includes(name) ? '  (the bug)' : '';
+    console.log(`  ${versions.join(' and ').padEnd(15)}  ${name}${mark}`);
   }
   const isComplete = !fixed.failure && fixed.inconclusive.length === 0;
   if (!isComplete) return 'inconclusive';
-  if (!before.some(isTheBug) || after.some(isTheBug)) return 'missed';
+  // A report keeps one finding of each name, so another fault could hide the bug. One of its names must be gone altogether.
+  if (bugAfter.length > 0 || bugBefore.every((name) => after.includes(name))) return 'missed';
   return after.length === 0 ? 'told apart' : 'told apart, but the fixed version has other findings';
 }
 
