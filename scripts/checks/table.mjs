@@ -925,7 +925,7 @@ const REAL_PROCESSES = tier(
     {
       name: 'planted:all',
       about: 'the torture tool finds every planted bug, of one node and of three',
-      run: ['node test/torture/planted/run.mjs replicated', 'node test/torture/planted/run.mjs'],
+      run: ['node test/torture/planted/run.mjs replicated --jobs 3', 'node test/torture/planted/run.mjs'],
     },
     {
       name: 'hosts:real',
