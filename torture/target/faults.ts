@@ -118,7 +118,8 @@ export const TARGET_NEMESES: Readonly<Record<LiveFault, TargetNemesis>> = {
       await SPLIT.strike(arena, strike);
       const { nodeIds } = arena.target;
       if (nodeIds.length < 3) return;
-      for (const id of nodeIds) await cutOffCandidate(arena, id, Math.max(strike.forMs, ALONE_MS));
+      // A leader does not campaign, and each node may lead when its turn comes. But the first one has been deposed before its second turn.
+      for (const id of [nodeIds[0]!, ...nodeIds]) await cutOffCandidate(arena, id, Math.max(strike.forMs, ALONE_MS));
     },
   },
   'one-way': partition('one-way'),
@@ -245,6 +246,8 @@ async function cutOffCandidate(arena: TargetArena, id: number, forMs: number): P
     await delay(forMs);
     heal();
   });
+  // The votes come with TCP's next retransmission, which has backed off for as long as the cut lasted.
+  await delay(forMs);
   arena.count('partitions');
 }
 
