@@ -125,6 +125,8 @@ test("a jump of the log's time between a change and its retry does not get it ap
   const first = [callerOf(1), 1000, 0, 0, []];
   table.once(first, at(1000), () => 1);
   table.once([callerOf(2), 9000, 0, 0, []], at(9000, 2 * DAY_MS), () => 2);
+  // This one comes through a node whose clock is a few seconds behind.
+  table.once([callerOf(3), 500, 0, 0, []], at(500, 2 * DAY_MS), () => 3);
   expect(table.once(first, at(11_000, 2 * DAY_MS), never)).toEqual(['applied', 1]);
 });
 
