@@ -60,6 +60,8 @@ test("RabbitMQ's later message under a global prefetch excuses no later message 
   const overtaken = 'c0: m1 /q redelivered, m4 /q';
   expect(explains(inOrder, overtaken, place)).toBe(true);
   expect(explains(overtaken, inOrder, place)).toBe(false);
+  expect(explains('c0: m1 /q, m2 /q redelivered', overtaken, place)).toBe(false);
+  expect(explains('c0: m1 /q redelivered', 'c0: m1 /q', place)).toBe(false);
   expect(explains('c0: m1 /q redelivered', overtaken, place)).toBe(false);
   expect(explains(inOrder, overtaken, { ...place, earlier: [] })).toBe(false);
   expect(explains(inOrder, overtaken, { ...place, step: { op: 'publish' } })).toBe(false);

@@ -226,8 +226,9 @@ export default [
     explains(line, expected, { step, earlier }) {
       const requeues = step.how === 'requeue' || step.op === 'basic.recover';
       const [seen, wanted] = [line, expected].map(deliveriesOf);
-      const at = seen.findIndex(({ id }, i) => id !== wanted[i]?.id);
+      const at = seen.findIndex(({ text }, i) => text !== wanted[i]?.text);
       if (!requeues || !earlier.some(({ global }) => global) || wanted[at] === undefined) return false;
+      if (seen[at].id === wanted[at].id) return false;
       return seen[at].text.includes('redelivered') && !wanted[at].text.includes('redelivered');
     },
   },
