@@ -339,6 +339,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
       case 'begin-level-9':
       case 'begin-level-10':
       case 'begin-level-11':
+      case 'begin-level-12':
         return this.#beginLevel(command);
       case 'record-store':
         this.#storeId ||= command.storeId;

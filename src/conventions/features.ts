@@ -123,6 +123,11 @@ export const FEATURES = {
   'packed-tables': 11,
   /** A table's machine numbers and trims the records of streams. */
   'table-streams': 11,
+
+  /** A table's machine links the appends to a set of streams into one order. */
+  'ordered-streams': 12,
+  /** A table's machine forgets what was deleted, and its replicas erase those bytes from their files. */
+  'table-purges': 12,
 } as const;
 
 export type Feature = keyof typeof FEATURES;
