@@ -148,7 +148,7 @@ interface Addon {
     minFileBytes?: number,
   ): void;
   journalResize(store: NativeStoreHandle, fileBytes: number): void;
-  journalTrim(store: NativeStoreHandle): void;
+  journalTrim(store: NativeStoreHandle, leavesFile: number): void;
   journalTakeSpares(store: NativeStoreHandle, keptSpares: number): string[];
   journalRetry(store: NativeStoreHandle): void;
   registerLog(store: NativeStoreHandle, topicId: Uint8Array, partition: number, awaitsMarks: 0 | 1): number;

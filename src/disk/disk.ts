@@ -365,8 +365,9 @@ export interface Journal {
   /**
    * Takes one step towards a journal without oversized files: it shortens the next file, or else moves on to it. Appends never wait
    * for that.
+   * @param leavesFile moves on to the next file, once that is ready, even if the current one is not oversized
    */
-  trim(): void;
+  trim(leavesFile?: boolean): void;
   /**
    * Removes the recycled journal files beyond `keptSpares` from the journal's list. The one that becomes the next file is always kept.
    * @returns their names; the caller must delete them

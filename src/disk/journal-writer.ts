@@ -72,6 +72,7 @@ export class JournalWriter {
   #draining = false;
   #abandoned = false;
   #trimRequested = false;
+  #leaveRequested = false;
 
   // Records that have left the submission queue. Those from `#takenNext` on are not yet written to the journal.
   #taken: PendingRecord[] = [];
@@ -86,6 +87,7 @@ export class JournalWriter {
   /** Records up to this ticket are excluded from further direct flushes. */
   #journalTicket = 0;
   #trimIsDue = false;
+  #leaveIsDue = false;
   #file!: JournalFile;
   #filePosition = 0;
   /** True if the current file's header must still be written, with the next group. */
@@ -194,8 +196,9 @@ export class JournalWriter {
     return this.#submittedTicket;
   }
 
-  requestTrim(): void {
+  requestTrim(leavesFile: boolean): void {
     this.#trimRequested = true;
+    this.#leaveRequested ||= leavesFile;
     this.#wakeIfDue();
   }
 
@@ -327,6 +330,8 @@ export class JournalWriter {
     this.#queueBytes = 0;
     this.#trimIsDue = this.#trimRequested;
     this.#trimRequested = false;
+    this.#leaveIsDue = this.#leaveRequested;
+    this.#leaveRequested = false;
     this.#collectedTicket = this.#submittedTicket;
     this.#awaitedTicket = this.#requestedTicket;
     if (this.#dueTicket <= this.#durableTicket) this.#dueTicket = this.#syncTicket;
@@ -486,10 +491,11 @@ export class JournalWriter {
     this.#fileRolls++;
   }
 
-  /** Leaves an oversized file, with a group without records. */
+  /** Leaves an oversized file, or any file if that was asked for, with a group without records. */
   async #trim(): Promise<void> {
-    const isReady = this.files.requestFitting(this.#file.number + 1);
-    if (!isReady || !this.files.isOversized(this.#file) || this.#direct.oldestMark !== undefined) return;
+    if (this.#leaveIsDue && this.#direct.oldestMark !== undefined) await this.#writeGroup(true);
+    if (!this.files.requestFitting(this.#file.number + 1) || this.#direct.oldestMark !== undefined) return;
+    if (!this.#leaveIsDue && !this.files.isOversized(this.#file)) return;
     await this.#roll();
     await this.#writeSealed();
     this.#group.clear();

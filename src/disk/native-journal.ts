@@ -145,9 +145,9 @@ export class NativeJournal implements Journal {
     this.#native.journalResize(this.#store, fileBytes);
   }
 
-  trim(): void {
+  trim(leavesFile = false): void {
     this.#waiters.refuseClosed();
-    this.#native.journalTrim(this.#store);
+    this.#native.journalTrim(this.#store, leavesFile ? 1 : 0);
   }
 
   takeSpares(keptSpares: number): string[] {

@@ -154,9 +154,9 @@ export class PortableJournal implements Journal {
     this.#writer.files.resize(fileBytes);
   }
 
-  trim(): void {
+  trim(leavesFile = false): void {
     this.#waiters.refuseClosed();
-    this.#writer.requestTrim();
+    this.#writer.requestTrim(leavesFile);
   }
 
   takeSpares(keptSpares: number): string[] {

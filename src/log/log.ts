@@ -383,6 +383,19 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
   dateByRecords?(retentionMs: number): Promise<void>;
   /** Rolls the active segment if all its records are older than `retentionMs`, and it has been in use for `minAgeMs`. @internal */
   rollIfOlder?(retentionMs: number, minAgeMs: number): void;
+  /** Rolls the active segment unless it is empty. @throws VarveError DISK_FULL, DISK_FAILED, CLOSED @internal */
+  roll?(): void;
+  /** The position in its segment of the batch that holds `offset`, a record of the log. @throws VarveError CORRUPT_LOG @internal */
+  positionOf?(offset: number): number;
+  /**
+   * Bytes of the segment that holds `offset`. Nothing checks them, so the caller must.
+   * @returns undefined if the log has no such bytes
+   * @throws VarveError CORRUPT_LOG, DISK_FAILED, CLOSED
+   * @internal
+   */
+  uncheckedBytes?(offset: number, position: number, length: number): Buffer | undefined;
+  /** Like `warm`, for `uncheckedBytes`. @internal */
+  warmBytes?(offset: number, position: number, length: number): Promise<void> | undefined;
   /** Whether `viewsFrom` verifies the batches that it returns from this offset, so that their reader need not. @internal */
   verifiesFrom?(offset: number): boolean;
   /** Changes a replicated log's options in place, except those that need a reopen (see `liveOptions`). @internal */

@@ -92,6 +92,8 @@ interface LogWork {
 }
 
 export class Checkpointer {
+  /** False while an erasure (erasure.ts) deletes the journal files that checkpoints free, so that none is reused. */
+  recyclesFiles = true;
   readonly #parts: CheckpointerParts;
   #sequence: number;
   #journalFile: number;
@@ -120,6 +122,11 @@ export class Checkpointer {
 
   get sequence(): number {
     return this.#sequence;
+  }
+
+  /** The first journal file that the last checkpoint needs. */
+  get firstJournalFile(): number {
+    return this.#journalFile;
   }
 
   /** Checkpoints written since the store was opened, the one at opening not counted. */
@@ -234,7 +241,8 @@ export class Checkpointer {
     // Record the journal position of each skipped log explicitly, since it defaults to `#covered`, which is about to change.
     for (const log of left) this.#places.set(log, this.#placeOf(log));
     this.#covered = covered;
-    for (; this.#journalFile < covered.journalFile; this.#journalFile++) journal.recycle(this.#journalFile);
+    for (; this.#journalFile < covered.journalFile; this.#journalFile++)
+      if (this.recyclesFiles) journal.recycle(this.#journalFile);
     for (const log of unchanged) this.#places.set(log, place);
     for (const log of [...unchanged, ...left]) log.segments.writeback.freeNames();
     // Update all positions before removing any file: removal may fail, and no later checkpoint may need a recycled file.

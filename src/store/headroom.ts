@@ -3,7 +3,7 @@
  * write in order to shrink. A queue's log is an example: acknowledgements are records, and old messages are copied forward before a segment
  * can be deleted. While the headroom is in use, only such logs accept records. No headroom is allocated until `check` is first called.
  */
-import type { Disk } from '../disk/disk.js';
+import type { Disk, FreeSpace } from '../disk/disk.js';
 import type { DiskLevel } from '../log/partition/log-host.js';
 import { Placeholder } from './placeholder.js';
 import { HEADROOM_FILE } from './recovery/own-files.js';
@@ -63,6 +63,18 @@ export class Headroom {
   check(facts: () => HeadroomFacts): Promise<DiskRoom> {
     this.#checking ??= this.#check(facts).finally(() => (this.#checking = undefined));
     return this.#checking;
+  }
+
+  /**
+   * How much may be written for a while without taking the disk to the level 'low', at which queues and tables refuse writes. A disk that
+   * is near or at that level still has room for a small share of its free space.
+   */
+  roomBytes({ freeBytes, totalBytes }: FreeSpace): number {
+    if (this.isInUse) return 0;
+    const part = Math.min(MAX_PART_BYTES, totalBytes / PARTS);
+    // The headroom grows with the logs, by at most as much as they do.
+    const aboveLow = freeBytes - part;
+    return Math.floor(Math.max(aboveLow - (part - this.file.bytes), aboveLow / 2, freeBytes / ROOMY.parts));
   }
 
   async idle(): Promise<void> {

@@ -6,6 +6,7 @@
  *   commit-queue    who waits for the journal       checkpointer   one checkpoint
  *   disk-space      who gets the last space         compactor      compactions, one at a time
  *   reclaimer       frees deleted, mapped segments  space-plan     sizes the journal and the reserve
+ *   erasure         replaces the journal's files
  *
  * Opening may throw DIRECTORY_MISSING, DIRECTORY_MISMATCH, DIRECTORY_LOCKED, CORRUPT_CHECKPOINT, CORRUPT_JOURNAL or CORRUPT_LOG
  * (missing files). Later, the first failed write or sync fails the store permanently: `failed` is set, appends are refused with
@@ -15,7 +16,7 @@ import type { Journal, JournalStats, SegmentStats, Shortage } from '../disk/disk
 import { DiskBudget } from '../disk/disk-budget.js';
 import { systemEnvironment, type Timer } from '../system/environment.js';
 import { invariant, VarveError } from '../errors/errors.js';
-import type { LogState } from '../journal/log-state.js';
+import { type LogState, logKey } from '../journal/log-state.js';
 import { TailWitness } from '../journal/tail-witness.js';
 import { MappedSegments } from '../segment/mapped-segments.js';
 import { Checkpointer } from './checkpointer.js';
@@ -23,6 +24,7 @@ import { CommitQueue } from '../log/partition/commit-queue.js';
 import { Compactor } from './compactor.js';
 import { JOURNAL_DIRECTORY, writeCleanMark } from './recovery/data-directory.js';
 import { DiskSpace, outOfDescriptors } from './disk-space.js';
+import { type ErasureParts, eraseBefore } from './erasure.js';
 import type { Log, OwnLog } from '../log/log.js';
 import { checkAccepting, type LogHost, type SpaceClaim } from '../log/partition/log-host.js';
 import { type LogName, LogRegistry, type OpenLogOptions } from './log-registry.js';
@@ -97,6 +99,7 @@ export class Store {
 
   readonly #runtime: ResolvedRuntime;
   readonly #turns = new SerialQueue();
+  readonly #erasures = new SerialQueue();
   readonly #queue: CommitQueue;
   readonly #mapped: MappedSegments;
   readonly #space: DiskSpace;
@@ -418,6 +421,31 @@ export class Store {
     return this.#host.disk.freeSpace();
   }
 
+  /** @see Headroom.roomBytes @internal */
+  async roomBytes(): Promise<number> {
+    return this.#space.headroom.roomBytes(await this.#host.disk.freeSpace()) / this.storesOnDisk;
+  }
+
+  /** Removes a log's deleted records from all files. @see eraseBefore @internal */
+  erase(topicId: string, partition: number, offset: number): Promise<boolean> {
+    const parts: ErasureParts = {
+      ...this.#runtime,
+      journal: this.#journal,
+      checkpointer: this.#checkpointer,
+      journalFileBytes: () => this.#plan.journalFileBytes,
+      checkAccepting: () => checkAccepting(this.#host),
+      lacksSpace: () => this.#space.shortage !== undefined,
+      checkpoint: () => this.checkpoint(),
+    };
+    return this.#erasures.run(async () => {
+      checkAccepting(this.#host);
+      const key = logKey(topicId, partition);
+      const log = this.#registry.logs.get(key);
+      if (log === undefined && this.#registry.states.has(key)) return false;
+      return eraseBefore(parts, log, offset);
+    });
+  }
+
   /** Makes the store fail on a full disk from now on, instead of waiting for space. This is the first step of closing. @internal */
   stopWaiting(): void {
     this.#giveUp = () => this.#journal.stopWaiting();
@@ -703,6 +731,7 @@ export class Store {
     this.stopWaiting();
     this.#reclaimer.stop();
     await this.#compactor.stop();
+    await this.#erasures.ended();
     this.#space.fail(closed);
     await this.#turns.run(async () => {
       try {

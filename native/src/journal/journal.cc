@@ -153,10 +153,11 @@ uint64_t Journal::request_flush() {
   return last_ticket_;
 }
 
-void Journal::request_trim() {
+void Journal::request_trim(bool leaves_file) {
   {
     const std::lock_guard lock(mutex_);
     trim_requested_ = true;
+    leave_requested_ = leave_requested_ || leaves_file;
     arrivals_.add();
   }
   arrivals_.wake();
@@ -326,6 +327,7 @@ void Journal::collect() {
   VARVE_ASSERT(written_ticket_ + taken_.size() == submitted_ticket_);
   queue_bytes_ = 0;
   trim_is_due_ = std::exchange(trim_requested_, false);
+  leave_is_due_ = std::exchange(leave_requested_, false);
   collected_ticket_ = submitted_ticket_;
   awaited_ticket_ = requested_ticket_;
   if (due_ticket_ <= durable_ticket_) due_ticket_ = sync_ticket_;
@@ -563,9 +565,13 @@ std::optional<Failure> Journal::roll() {
 
 // Rolls to the next file if the current one is oversized, so that a checkpoint can free it. A group without records is written to the new
 // file: the old file's end block then proves that the new one exists, as after any roll. The roll is put off while durable marks are
-// unwritten, because they must come first in the next group.
+// unwritten, because they must come first in the next group. A roll that was asked for writes them instead, since under load some always are.
 std::optional<Failure> Journal::trim() {
-  if (!files_.request_fitting(file_.number + 1) || !files_.is_oversized(file_) || direct_.oldest_mark()) return std::nullopt;
+  if (leave_is_due_ && direct_.oldest_mark()) {
+    if (auto failure = write_group(true)) return failure;
+  }
+  if (!files_.request_fitting(file_.number + 1) || direct_.oldest_mark()) return std::nullopt;
+  if (!leave_is_due_ && !files_.is_oversized(file_)) return std::nullopt;
   if (auto failure = roll()) return failure;
   if (auto failure = write_sealed()) return failure;
   group_.clear();

@@ -114,8 +114,8 @@ class Journal {
   void retry() { files_.retry(); }
   void resize(uint64_t file_bytes) { files_.resize(file_bytes); }
   // Asks the journal thread to replace the current and the next file if they are oversized. That takes a few calls, since
-  // the thread never waits for it.
-  void request_trim();
+  // the thread never waits for it. With `leaves_file`, the current file is left whatever its size.
+  void request_trim(bool leaves_file);
   std::vector<std::string> take_spares(size_t kept) { return files_.take_spares(current_file_number(), kept); }
   // From now on a full disk fails the journal (disk_full) instead of stalling it. Records that fit are still written.
   void stop_waiting() { files_.stop_waiting(); }
@@ -199,6 +199,7 @@ class Journal {
   bool draining_ = false;
   bool abandoned_ = false;
   bool trim_requested_ = false;
+  bool leave_requested_ = false;
   bool started_ = false;
   bool stopped_ = false;
   std::optional<Failure> failure_;
@@ -234,6 +235,7 @@ class Journal {
   JournalFile file_;
   uint64_t file_position_ = 0;
   bool trim_is_due_ = false;
+  bool leave_is_due_ = false;
   bool may_linger_ = false;
   int linger_credit_ = 0;
   Clock::time_point synced_at_{};

@@ -170,8 +170,10 @@ Napi::Value resize(Call& call, Store&, Journal& journal) {
   return {};
 }
 
-Napi::Value trim(Call&, Store&, Journal& journal) {
-  journal.request_trim();
+// journalTrim(store, leavesFile)
+Napi::Value trim(Call& call, Store&, Journal& journal) {
+  const bool leaves_file = call.u32("leavesFile") != 0;
+  if (!call.failed()) journal.request_trim(leaves_file);
   return {};
 }
 

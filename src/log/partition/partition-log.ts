@@ -35,6 +35,7 @@ import type { LogState } from '../../journal/log-state.js';
 import type { EpochEnd, HardState } from '../../raft/types.js';
 import type { TransactionResult } from '../../record/transaction-marker.js';
 import type { Header, RecordInput } from '../../record/types.js';
+import type { Segment } from '../../segment/segment.js';
 import type { CompactionReport } from '../compaction-report.js';
 import type {
   AppendedRange,
@@ -533,6 +534,28 @@ export class PartitionLog implements OwnLog, CommitTarget {
     return this.#reader.warm(offset, maxBytes, 'end', isUrgent);
   }
 
+  positionOf(offset: number): number {
+    const { list } = this.segments;
+    return this.#locator.placeOf(offset) - list.all[list.indexOf(offset)]!.place;
+  }
+
+  uncheckedBytes(offset: number, position: number, length: number): Buffer | undefined {
+    return this.#segmentWith(offset, position + length)?.view(position, length);
+  }
+
+  warmBytes(offset: number, position: number, length: number): Promise<void> | undefined {
+    return this.#segmentWith(offset, position + length)?.warm(position, length);
+  }
+
+  /** The segment that holds a committed offset, if it has at least this length. */
+  #segmentWith(offset: number, length: number): Segment | undefined {
+    this.checkOpen();
+    if (offset < this.start || offset >= this.highWatermark) return undefined;
+    const { list } = this.segments;
+    const segment = list.all[list.indexOf(offset)]!;
+    return segment.length >= length ? segment : undefined;
+  }
+
   async readViews(offset: number, options?: ReadOptions): Promise<ReadViewsResult> {
     this.checkOpen();
     return this.#reader.readViews(offset, options);
@@ -659,6 +682,11 @@ export class PartitionLog implements OwnLog, CommitTarget {
       if (!isDiskFull(error)) throw error;
     }
     return this.segments.writeback.hasNews;
+  }
+
+  roll(): void {
+    this.#gate.checkAccepting();
+    this.segments.roll(this.generation);
   }
 
   rollIfOlder(retentionMs: number, minAgeMs: number): void {
