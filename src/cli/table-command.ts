@@ -1,4 +1,4 @@
-/** `varve table`: reads, dumps, loads and salvages a table, in a folder or in a cluster. docs/guides/table-data.md is the guide. */
+/** `varve table`: reads, dumps, loads, purges and salvages a table, in a folder or in a cluster. docs/guides/table-data.md is the guide. */
 import { createReadStream, existsSync, statSync, writeFileSync } from 'node:fs';
 import { open, rm } from 'node:fs/promises';
 import { join, resolve, sep } from 'node:path';
@@ -23,6 +23,7 @@ import { dumpText, entryLine, jsonLine, readDump } from './records/dump-text.js'
 import { jsonBytes } from './records/record-text.js';
 import { writeOutput } from './records/standard-output.js';
 import { plural } from './reports/plural.js';
+import { purgeReporter } from './reports/purge-report.js';
 import { SalvageReport } from './reports/salvage-report.js';
 import { tlsOf } from './tls-flags.js';
 
@@ -52,6 +53,7 @@ Exit code: 0 success, 1 failure, 2 invalid input or flags, 3 no such key, or sal
 Examples:
   $ varve table get ./sessions session/ada
   $ varve table dump ./sessions | varve table load sessions --broker 127.0.0.1:9101
+  $ varve table purge sessions --broker 127.0.0.1:9101
   $ varve table salvage ./sessions ./sessions-new --report doubts.jsonl`,
   );
   const keyEncoding = (): Option =>
@@ -82,6 +84,11 @@ Examples:
     .argument('[file]', 'the dump, which is checked before anything is written (default: standard input)')
     .option('--overwrite', 'allow a table that has keys, and replace those that the dump has too')
     .action(load);
+  table
+    .command('purge')
+    .description('erase deleted and overwritten keys and values from the files of all replicas')
+    .argument('<table>', TABLE)
+    .action(purge);
   table
     .command('salvage')
     .description('copy what can be read of a damaged table into a new one, and report the rest')
@@ -148,6 +155,12 @@ async function load(table: string, path: string | undefined, flags: Flags, comma
   });
   const skipped = expired === 0 ? '' : `; left out ${plural(expired, 'expired key')}`;
   print(flags.json ? { table, keys: written, expired } : `loaded ${plural(written, 'key')} into ${table}${skipped}`);
+}
+
+async function purge(table: string, flags: Flags, command: Command): Promise<void> {
+  const onProgress = purgeReporter((line) => process.stderr.write(`${line}\n`));
+  await withTable({ ...locate(table, command), createIfMissing: false }, (opened) => opened.purge({ onProgress }));
+  print(flags.json ? { table, purged: true } : `purged ${table}: no replica's files have what was deleted before`);
 }
 
 async function salvage(folder: string, table: string, flags: Flags, command: Command): Promise<void> {

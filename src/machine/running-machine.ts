@@ -327,6 +327,11 @@ export class RunningMachine<Machine extends AnyStateMachine> {
     await abortable(this.#snapshotter.take(options?.force === true), options?.signal);
   }
 
+  /** @see Snapshotter.settled @internal */
+  snapshotSettled(): Promise<void> {
+    return this.#snapshotter.settled();
+  }
+
   /**
    * Puts the rules of `StateMachine.version` into effect, on every replica. A node whose code does not know them stops its machine, so
    * call this when all nodes run the new code.

@@ -37,6 +37,10 @@ export class SessionTable {
     return [...this.#rows.values()];
   }
 
+  get(id: number): SessionRow | undefined {
+    return this.#rows.get(id);
+  }
+
   /** @returns the session's id: `offset`, unless this is a retry */
   open(offset: number, [nonce, node, incarnation]: SessionOwner): number {
     for (const row of this.#rows.values()) if (row.nonce === nonce && row.incarnation === incarnation) return row.id;

@@ -119,6 +119,11 @@ export class Snapshotter {
     this.#releaseCheck = undefined;
   }
 
+  /** Resolves when the snapshot that is being taken now, if any, has been written or has failed. */
+  async settled(): Promise<void> {
+    await this.#taking?.catch(() => {});
+  }
+
   /** Resolves once a snapshot of the present state, or a later one, is committed. */
   async take(isForced = false): Promise<void> {
     const { state, environment, isLeading } = this.#options;

@@ -94,6 +94,11 @@ export class Pins {
     this.#pins.delete(id);
   }
 
+  /** Drops the pins that need the log before this offset. */
+  releaseBefore(offset: number): void {
+    for (const { id, firstOffset } of this.#pins.values()) if (firstOffset < offset) this.release(id);
+  }
+
   clear(): void {
     this.#pins.clear();
     this.memoryBytes = 0;

@@ -1,5 +1,5 @@
 /**
- * A table's state machine, with what its leader does: it serves the requests of handles, ends idle sessions and reclaims space.
+ * A table's state machine, with what its leader does: it serves the requests of handles, ends idle sessions, reclaims space and purges.
  *
  * Handles may be plain clients, so they never supply log records. The leader checks each request, and submits it as one command of a
  * machine session (machine/session-table.ts), which makes it take effect once.
@@ -8,31 +8,31 @@ import { buggify } from '../diagnostics/buggify.js';
 import { crc32c } from '../disk/addon.js';
 import { sleep, type Timer } from '../system/environment.js';
 import { VarveError } from '../errors/errors.js';
+import type { OwnLog } from '../log/log.js';
 import { BLANK_REQUEST, encodeRecord, MachineRecord } from '../machine/machine-record.js';
 import type { MachineOptions, RunningMachine } from '../machine/running-machine.js';
+import type { RequestOutcome } from '../machine/session-table.js';
 import type { Entry, SessionInfo } from '../machine/state-machine.js';
 import { pack, unpackCopy } from '../machine/values.js';
 import { BatchBuilder } from '../record/batch-builder.js';
 import type { DiskLevel, DiskRoom } from '../store/headroom.js';
 import type { Authorize } from './authorize.js';
 import type { Change } from '../table-state/change-history.js';
+import { FeatureGate, type GateHost } from './feature-gate.js';
 import { type PinHost, Pins } from './pins.js';
+import { Purger, type PurgerHost } from './purger.js';
 import {
-  BULK_VERSION,
   type Call,
   type CallsRequest,
   type Delivery,
   type Item,
   isLarge,
-  isStaging,
-  isStreamCall,
   isWrite,
   itemsOf,
   type Location,
   largestValue,
   lengthOf,
   MAX_CALL_BYTES,
-  needsLevel9,
   PACKED_VERSION,
   type Piece,
   type Place,
@@ -47,8 +47,8 @@ import {
   type Sent,
   type SessionTag,
   SMALL_VALUE_BYTES,
-  STREAMS_VERSION,
 } from '../table-state/table-calls.js';
+import { needsLevel, REQUEST_FEATURES } from '../table-state/table-features.js';
 import { readPage } from '../table-state/table-reads.js';
 import { encodeLimits, type Outcome, type TableCommand, TableState } from '../table-state/table-state.js';
 import { ValueReader } from './value-reader.js';
@@ -56,9 +56,8 @@ import { type ReclaimerHost, ValueReclaimer } from './value-reclaimer.js';
 import { WatchGroups } from './watch-groups.js';
 
 /** Where a table's replica runs: in a node, or on an embedded log. */
-export interface TableHost extends PinHost, ReclaimerHost {
-  /** Whether every replica's code knows the machine version that this feature needs. */
-  mayUpgrade(feature: 'large-table-batches' | 'packed-tables' | 'table-streams'): boolean;
+export interface TableHost extends PinHost, ReclaimerHost, GateHost, PurgerHost {
+  readonly log: OwnLog;
   keepHeadroom(): Promise<DiskRoom>;
   /** Maps the error of a failed read. It turns CORRUPT_LOG into another error if a replica with intact data can take over. */
   readFailure?(error: VarveError): VarveError;
@@ -74,8 +73,6 @@ export const TABLE_MACHINE_OPTIONS: Required<MachineOptions> = { snapshotBytes: 
 const MAX_SESSIONS = 4096;
 /** A handle of 0.4.0 needs each revision in one reply, which may have this size. An item takes up to 32 bytes besides its content. */
 const OLD_REPLY = { bytes: 4 * MAX_CALL_BYTES, itemBytes: 32 };
-/** The nonce of a session that the leader opens for itself. No handle chooses it. */
-const LEADER_NONCE = 0;
 /** The index of an `Item`'s value, which the leader replaces in place. */
 const ITEM_VALUE = 1;
 const DUTIES_MS = 1000;
@@ -107,7 +104,9 @@ export class TableMachine extends TableState {
   #shortening: Promise<void> | undefined;
   #running!: RunningMachine<TableState>;
   #values!: ValueReader;
+  #gate!: FeatureGate;
   #reclaimer!: ValueReclaimer;
+  #purger!: Purger;
   /** The lowest log offset that a pinned read needed, as of the leader's last periodic check. */
   #pinnedFrom = Infinity;
 
@@ -122,7 +121,17 @@ export class TableMachine extends TableState {
   attach(running: RunningMachine<TableState>): void {
     this.#running = running;
     this.#values = new ValueReader(running.committed, this.#host.environment);
-    this.#reclaimer = new ValueReclaimer(running, this.#values, this.#host);
+    this.#gate = new FeatureGate(running, this.#host);
+    this.#reclaimer = new ValueReclaimer(running, this.#values, this.#gate, this.#host);
+    this.#purger = new Purger(this.#host, {
+      running,
+      gate: this.#gate,
+      values: this.#values,
+      reclaimer: this.#reclaimer,
+      pins: this.pins,
+      watches: this.#watches,
+      write: (operations, conditions) => this.#writeOwn(['write', operations, conditions]),
+    });
   }
 
   /** The error that keeps this leader from freeing the space of overwritten and deleted values, if any. */
@@ -132,6 +141,7 @@ export class TableMachine extends TableState {
 
   /** Prepares a local table for a quick reopening. */
   beforeClose(): Promise<void> {
+    this.#purger.stop();
     return this.#reclaimer.close();
   }
 
@@ -189,7 +199,7 @@ export class TableMachine extends TableState {
       if (session === null || !calls.every(isWrite)) authorize('consume');
       if (session !== null) authorize('produce');
     } else {
-      authorize(request[0] === 'open' || request[0] === 'end' ? 'produce' : 'consume');
+      authorize(request[0] === 'open' || request[0] === 'end' || request[0] === 'purge' ? 'produce' : 'consume');
     }
     return pack(await this.respond(request, () => bytes), 'reply', true);
   }
@@ -200,6 +210,8 @@ export class TableMachine extends TableState {
    * @throws VarveError OUTCOME_UNKNOWN if it may have taken effect; after any other, it has not
    */
   async respond(request: Request, encode: () => Buffer): Promise<Replies[keyof Replies]> {
+    const feature = REQUEST_FEATURES[request[0]];
+    if (!this.#gate.allows(feature) && !(await this.#gate.enable(feature))) throw needsLevel(this.#host.name, feature);
     switch (request[0]) {
       case 'open': {
         const [, nonce] = request;
@@ -236,6 +248,10 @@ export class TableMachine extends TableState {
         const [, piece] = request;
         return this.#fetch(piece);
       }
+      case 'purge': {
+        const [, ticket] = request;
+        return this.#purger.respond(ticket);
+      }
     }
   }
 
@@ -254,6 +270,7 @@ export class TableMachine extends TableState {
   readonly #reclaim = (): void => this.#reclaimer.start();
 
   #forgetReaders(): void {
+    this.#purger.stop();
     this.#submitted.clear();
     this.pins.clear();
     this.#watches.clear();
@@ -275,7 +292,7 @@ export class TableMachine extends TableState {
     if (outcomes !== undefined) return outcomes;
     // A key has expired but the timer that deletes it has not fired, as after a restart, so a tick deletes it now. If the tick fails, as
     // on a full disk, the read goes ahead anyway.
-    await running.submit(['tick']).catch(() => {});
+    await this.#gate.submit(['tick']).catch(() => {});
     return running.query(() => this.run(request));
   }
 
@@ -284,9 +301,11 @@ export class TableMachine extends TableState {
     const { memory, environment } = this.#host;
     if (!this.#hasSpaceFor(calls)) await this.#awaitSpace(session, calls);
     if (this.#heardAt.has(id)) this.#heardAt.set(id, environment.monotonic());
-    if (this.#running.version < STREAMS_VERSION && calls.some(isStreamCall)) await this.#upgradeForStreams();
-    if (this.#running.version < BULK_VERSION) await this.#upgradeFor(calls);
+    const admitting = this.#gate.admit(calls);
+    if (admitting !== undefined) await admitting;
     await this.#reclaimer.backlog;
+    const known = this.#answerToDuplicate(session);
+    if (known !== undefined) return outcomesOf(known);
     const limits = {
       memoryBytes: memory.limitBytes,
       segmentBytes: this.#statedSegmentBytes,
@@ -297,36 +316,24 @@ export class TableMachine extends TableState {
     this.#builder.append(0, request, encodeRecord(MachineRecord.Command, command));
     this.#submitted.add(id);
     try {
-      const answers = await this.#running.request(this.#builder.finishInPlace(), [id, nonce, sequence, sequence]);
-      // A handle sends one request at a time, so only a late duplicate can be out of sequence. It is answered as if the session had ended.
-      return Buffer.isBuffer(answers) ? (unpackCopy(answers, 0) as [Outcome[]])[0] : 'ended';
+      return outcomesOf(await this.#running.request(this.#builder.finishInPlace(), [id, nonce, sequence, sequence]));
     } finally {
       this.#submitted.delete(id);
     }
   }
 
   /**
-   * Raises the machine version to `BULK_VERSION` when a call first needs it. Until all nodes support that, `clear` deletes a page at a
-   * time.
+   * Answers a request that was applied before, or whose session has ended, without appending it. It would have no effect, but in the log
+   * its keys and values could outlast a purge. Even a deposed leader is right about this, since a session never goes back.
+   * @returns undefined for any other request
    */
-  async #upgradeFor(calls: readonly Call[]): Promise<void> {
+  #answerToDuplicate([id, nonce, sequence]: SessionTag): RequestOutcome | undefined {
     const running = this.#running;
-    if (!calls.some((call) => call[0] === 'clear' || isStaging(call))) return;
-    if (this.#host.mayUpgrade('large-table-batches')) return running.upgrade(BULK_VERSION);
-    // A new leader may not have applied an earlier upgrade yet.
-    if (calls.some(isStaging) && (await running.query(() => running.version < BULK_VERSION)))
-      throw needsLevel9(this.#host.name);
-  }
-
-  /**
-   * Raises the machine version to `STREAMS_VERSION`. If not all nodes support it, this throws the same code as a leader of an earlier
-   * release does for a stream call, so that handles need to recognize only one.
-   */
-  async #upgradeForStreams(): Promise<void> {
-    const running = this.#running;
-    if (this.#host.mayUpgrade('table-streams')) return running.upgrade(STREAMS_VERSION);
-    if (await running.query(() => running.version < STREAMS_VERSION))
-      throw new VarveError('INVALID_ARGUMENT', `table "${this.#host.name}": the feature level has no streams`);
+    if (!running.isLeading) return undefined;
+    const row = running.sessions.get(id);
+    if (row === undefined) return id < running.next ? 'ended' : undefined;
+    if (row.nonce !== nonce || row.next <= sequence) return undefined;
+    return row.next === sequence + 1 ? row.answers.at(-1) : 'gap';
   }
 
   /** A pinned revision never changes, so even a deposed leader may serve it. */
@@ -419,8 +426,8 @@ export class TableMachine extends TableState {
       return { code: 'SESSION_EXPIRED', message };
     }
     if (reason === 'malformed stream') {
-      const problem = 'the last key of a stream is one that no append has written';
-      const advice = 'Nothing was written; end(stream) names the key. Delete it, or the stream';
+      const problem = "the last key of a stream, or of its set's order, is one that no append has written";
+      const advice = 'Nothing was written; end(stream) or readAll() names the key. Delete it, or the stream';
       return { code: 'INVALID_ARGUMENT', message: `table "${name}": ${problem}. ${advice}` };
     }
     if (reason === 'staging memory') {
@@ -481,9 +488,26 @@ export class TableMachine extends TableState {
    * of the handles may be refused.
    */
   async #stateLimits(): Promise<void> {
-    const key = [await this.#running.openSession([LEADER_NONCE, 0, '']), LEADER_NONCE] as const;
+    await this.#submitOwn([]);
+  }
+
+  /** @returns whether the write's conditions held @throws VarveError if it was refused */
+  async #writeOwn(write: Call): Promise<boolean> {
+    const [outcome] = await this.#submitOwn([write]);
+    if (typeof outcome === 'object') return outcome[0] > 0;
+    const { code, message } = this.#refusal(outcome!);
+    throw new VarveError(code, message);
+  }
+
+  /** Submits calls in a session of the leader's own. */
+  async #submitOwn(calls: readonly Call[]): Promise<Outcome[]> {
+    const nonce = this.#host.environment.randomBytes(6).readUIntBE(0, 6);
+    const key = [await this.#running.openSession([nonce, 0, '']), nonce] as const;
     const tag = [...key, 0] as const;
-    await this.#submit(tag, [], pack(['calls', tag, []])).finally(() => this.#running.endSession(key));
+    const request = pack(['calls', tag, calls], 'request', true);
+    const outcomes = await this.#submit(tag, calls, request).finally(() => this.#running.endSession(key));
+    if (outcomes === 'ended') throw new VarveError('OUTCOME_UNKNOWN', "the leader's own session has ended");
+    return outcomes;
   }
 
   async #whenDiskIsAmple(): Promise<void> {
@@ -522,4 +546,9 @@ export class TableMachine extends TableState {
         this.#running.endSession([id, nonce]).catch(() => {});
     }
   }
+}
+
+/** A handle sends one request at a time, so only a late duplicate can be out of sequence. It is answered as if the session had ended. */
+function outcomesOf(answers: RequestOutcome): Outcome[] | 'ended' {
+  return Buffer.isBuffer(answers) ? (unpackCopy(answers, 0) as [Outcome[]])[0] : 'ended';
 }

@@ -2,6 +2,7 @@
  * Gives a table's disk space back, on the leader. The log is trimmed only from its start, and only up to a snapshot. So the oldest
  * values are copied to the end once enough after them is dead, as a queue's messages are, and snapshots follow the log's growth.
  */
+import { SerialQueue } from '../concurrency/serial-queue.js';
 import { buggify } from '../diagnostics/buggify.js';
 import { type Environment, sleep, turn } from '../system/environment.js';
 import { VarveError } from '../errors/errors.js';
@@ -11,8 +12,9 @@ import { ValueWriter } from '../machine/values.js';
 import { shown } from '../errors/shown.js';
 import type { DiskLevel } from '../store/headroom.js';
 import { bytesOf } from '../table-state/key-map.js';
-import { lengthOf, offsetOf, PACKED_VERSION, type Place, placesOf } from '../table-state/table-calls.js';
+import { lengthOf, offsetOf, type Place, placesOf } from '../table-state/table-calls.js';
 import type { Copy, TableState } from '../table-state/table-state.js';
+import type { FeatureGate } from './feature-gate.js';
 import type { ValueReader } from './value-reader.js';
 
 /** The `segmentBytes` of a table that was given none. Its segments reach that size only as its data grows. */
@@ -27,9 +29,9 @@ const GROWING_SEGMENT = { minBytes: 4 * 1024 * 1024, shareOfLive: 1 / 16 };
 const DEAD = { copy: 0.8, copyIfLow: 0.2, wait: 1.1 };
 /**
  * One pass copies the oldest values: this `share` of the live bytes, but at most so many `values`. On a low disk it takes `partIfLow` of
- * those bytes.
+ * those bytes. Each pass scans the whole index, so in a large table it takes one value for each `stateBytesPerValue` of the state's memory.
  */
-const PASS = { share: 1 / 16, values: 65_536, partIfLow: 1 / 4 };
+const PASS = { share: 1 / 16, values: 65_536, stateBytesPerValue: 2048, partIfLow: 1 / 4 };
 const KEYS_PER_TURN = 32_768;
 /** The bytes of one copy command, and the commands in flight. */
 const COPY = { bytes: 128 * 1024, commands: 16 };
@@ -46,7 +48,7 @@ const CLOSING_SHARE = 1 / 64;
  */
 const PAUSED = { rounds: 5, share: 1 / 4 };
 /** About the size of a snapshot, for each byte of the state's memory. */
-const ENCODED_SHARE = 1 / 2;
+export const ENCODED_SHARE = 1 / 2;
 const RETRY_MS = 1000;
 /**
  * Writers may write this many segments while a snapshot is taken and the log is trimmed, which takes many turns of a busy event loop.
@@ -57,7 +59,12 @@ const AHEAD = { segments: 1, pollMs: 5, maxMs: 250 };
  * Error codes that only interrupt reclaiming, and are not reported: an election, a shutdown, or a value that was overwritten and trimmed
  * meanwhile.
  */
-const INTERRUPTIONS: ReadonlySet<string> = new Set(['NOT_LEADER', 'OUTCOME_UNKNOWN', 'CLOSED', 'OFFSET_OUT_OF_RANGE']);
+export const INTERRUPTIONS: ReadonlySet<string> = new Set([
+  'NOT_LEADER',
+  'OUTCOME_UNKNOWN',
+  'CLOSED',
+  'OFFSET_OUT_OF_RANGE',
+]);
 
 export interface ReclaimerHost {
   readonly name: string;
@@ -66,8 +73,6 @@ export interface ReclaimerHost {
   /** Whether segments follow the size of the data, up to `segmentBytes`. */
   readonly growsSegments: boolean;
   readonly log: Pick<OwnLog, 'start' | 'sizeBytes' | 'limitSegments'>;
-  /** Whether every replica's code knows `PACKED_VERSION`. */
-  mayUpgrade(feature: 'packed-tables'): boolean;
   /** Called when reclaiming begins to fail, or fails for another reason. */
   onFailure?(error: VarveError): void;
 }
@@ -89,7 +94,10 @@ export class ValueReclaimer {
   readonly #running: RunningMachine<TableState>;
   readonly #state: TableState;
   readonly #values: ValueReader;
+  readonly #gate: FeatureGate;
   readonly #host: ReclaimerHost;
+  /** The passes and snapshots of a purge take turns with the usual ones. */
+  readonly #turns = new SerialQueue();
   readonly #writer = new ValueWriter(2 * COPY.bytes);
   #run: Promise<void> | undefined;
   /** The log's next offset when this replica began its latest snapshot. */
@@ -112,10 +120,11 @@ export class ValueReclaimer {
    */
   #trimming: { readonly logStart: number; readonly written: number } | undefined;
 
-  constructor(running: RunningMachine<TableState>, values: ValueReader, host: ReclaimerHost) {
+  constructor(running: RunningMachine<TableState>, values: ValueReader, gate: FeatureGate, host: ReclaimerHost) {
     this.#running = running;
     this.#state = running.machine;
     this.#values = values;
+    this.#gate = gate;
     this.#host = host;
     if (host.growsSegments) host.log.limitSegments(() => this.#segmentBytes);
   }
@@ -200,12 +209,28 @@ export class ValueReclaimer {
     }
   }
 
+  /** Resolves when the copies and snapshots that are under way, and so may hold what was deleted since, are in the log or have failed. */
+  async settled(): Promise<void> {
+    await this.#turns.ended();
+    await this.#running.snapshotSettled();
+  }
+
+  /** For a purge: copies one pass of the oldest values before `offset`. @returns false if there was nothing to copy */
+  copyBefore(offset: number): Promise<boolean> {
+    return this.#turns.run(() => this.#copyOldest(offset));
+  }
+
+  /** For a purge: takes a snapshot. */
+  snapshot(): Promise<void> {
+    return this.#turns.run(() => this.#snapshot());
+  }
+
   async #work(): Promise<void> {
     try {
       while (this.#running.isLeading) {
-        if (this.#needsSnapshot) await this.#snapshot();
+        if (this.#needsSnapshot) await this.snapshot();
         else if (this.#wantsEarlySnapshot) await this.#earlySnapshot();
-        else if (!this.#needsCopy || !(await this.#copyOldest())) break;
+        else if (!this.#needsCopy || !(await this.copyBefore(Infinity))) break;
       }
       this.failure = undefined;
     } catch (error) {
@@ -251,7 +276,7 @@ export class ValueReclaimer {
     const isPaused = this.#pause.rounds >= PAUSED.rounds && this.#pause.written === space.written;
     // `#earlySnapshot` adds its size to the dead bytes through a `tick` command, and replicas of earlier releases may ignore that size. So
     // all nodes must be upgraded first.
-    if (!isPaused || this.#isDiskLow || !this.#host.mayUpgrade('packed-tables')) return false;
+    if (!isPaused || this.#isDiskLow || !this.#gate.allows('packed-tables')) return false;
     return space.written - this.snapshotAt > Math.max(PAUSED.share * stateBytes, this.#segmentBytes);
   }
 
@@ -260,14 +285,13 @@ export class ValueReclaimer {
    * filling the log.
    */
   async #earlySnapshot(): Promise<void> {
-    await this.#running.submit(['tick', Math.ceil(ENCODED_SHARE * this.#state.stateBytes)]);
-    await this.#snapshot();
+    await this.#gate.submit(['tick', Math.ceil(ENCODED_SHARE * this.#state.stateBytes)]);
+    await this.snapshot();
   }
 
   async #snapshot(): Promise<void> {
     // If the upgrade fails, this snapshot has the earlier form, and the next one tries again.
-    if (this.#running.version < PACKED_VERSION && this.#host.mayUpgrade('packed-tables'))
-      await this.#running.upgrade(PACKED_VERSION).catch(() => {});
+    if (this.#gate.allows('packed-tables')) await this.#gate.enable('packed-tables').catch(() => {});
     const { written } = this.#state.space;
     const { next } = this.#running;
     if ((this.#trimming?.logStart ?? 0) <= this.#host.log.start)
@@ -287,34 +311,41 @@ export class ValueReclaimer {
   }
 
   /** @returns false if there was nothing to copy */
-  async #copyOldest(): Promise<boolean> {
-    const { space, staged } = this.#state;
+  async #copyOldest(before: number): Promise<boolean> {
+    const { space, staged, stateBytes } = this.#state;
     const passBytes = Math.max(PASS.share * space.liveBytes, this.#segmentBytes / 2);
-    const end = space.endOfOldest(this.#isDiskLow ? PASS.partIfLow * passBytes : passBytes, PASS.values);
+    const values = Math.max(PASS.values, stateBytes / PASS.stateBytesPerValue);
+    const end = Math.min(before, space.endOfOldest(this.#isDiskLow ? PASS.partIfLow * passBytes : passBytes, values));
     // The values of a batch that is staged but not committed cannot be moved, so copying the values around them would free nothing yet.
     if (staged.firstOffset < end) return false;
     const finding = this.#valuesBefore(end);
     this.#step = finding;
-    const groups = grouped(await finding);
-    for (let i = 0; i < groups.length; i += COPY.commands) {
-      this.#step = Promise.all(groups.slice(i, i + COPY.commands).map((group) => this.#copy(group)));
+    const found = await finding;
+    for (const groups of grouped(found)) {
+      const copies = groups.map((group) => this.#copy(group));
+      // A pass ends only when none of its copies is under way, even if one has failed. `settled` relies on that.
+      this.#step = Promise.allSettled(copies).then(() => Promise.all(copies));
       await this.#step;
     }
-    if (groups.length > 0) this.#copiedTo = end;
-    return groups.length > 0;
+    if (found.size > 0) this.#copiedTo = end;
+    return found.size > 0;
   }
 
-  async #valuesBefore(end: number): Promise<Found[]> {
-    const found: Found[] = [];
+  /** @returns the values by the offsets of their commands */
+  async #valuesBefore(end: number): Promise<Map<number, Found[]>> {
+    const found = new Map<number, Found[]>();
     for (let from = ''; ; await turn(this.#host.environment)) {
       const last = await this.#running.inspect(({ index }) =>
         index.findBefore(end, [bytesOf(from), null, false, KEYS_PER_TURN], (key, { value, revision }) => {
           placesOf(value).forEach((place, piece) => {
-            if (offsetOf(place) < end) found.push({ key, revision, piece, place });
+            const offset = offsetOf(place);
+            if (offset >= end) return;
+            if (!found.has(offset)) found.set(offset, []);
+            found.get(offset)!.push({ key, revision, piece, place });
           });
         }),
       );
-      if (last === undefined) return found.sort((a, b) => offsetOf(a.place) - offsetOf(b.place));
+      if (last === undefined) return found;
       from = `${last}\0`;
     }
   }
@@ -325,7 +356,7 @@ export class ValueReclaimer {
     const values = await this.#values.read(live.map(({ place }) => place)).catch(() => this.#readEach(live));
     const copies = live.map(({ key, revision, piece }, i): Copy => [bytesOf(key), revision, values[i]!, piece]);
     this.#writer.value(copies, 'copies');
-    await this.#running.submit(['copy'], this.#writer.take());
+    await this.#gate.submit(['copy'], this.#writer.take());
   }
 
   /** Reads the values one by one, so that an error can name the key that blocks the copying. */
@@ -345,18 +376,24 @@ export class ValueReclaimer {
   }
 }
 
-/** Splits rows into commands. A large value goes alone, so its command is smaller than the one that wrote it. */
-function grouped(rows: readonly Found[]): Found[][] {
+/**
+ * Splits values into commands in the order of the log, and yields as many commands as may be in flight. A large value goes alone, so its
+ * command is smaller than the one that wrote it.
+ */
+function* grouped(byOffset: ReadonlyMap<number, readonly Found[]>): Generator<Found[][]> {
   const groups: Found[][] = [];
   let room = 0;
-  for (const found of rows) {
-    const bytes = 24 + found.key.length + lengthOf(found.place);
-    if (bytes > room) {
-      groups.push([]);
-      room = COPY.bytes;
+  for (const offset of Float64Array.from(byOffset.keys()).sort()) {
+    for (const found of byOffset.get(offset)!) {
+      const bytes = 24 + found.key.length + lengthOf(found.place);
+      if (bytes > room) {
+        if (groups.length === COPY.commands) yield groups.splice(0);
+        groups.push([]);
+        room = COPY.bytes;
+      }
+      groups.at(-1)!.push(found);
+      room -= bytes;
     }
-    groups.at(-1)!.push(found);
-    room -= bytes;
   }
-  return groups;
+  if (groups.length > 0) yield groups;
 }

@@ -130,7 +130,7 @@ export class WatchGroups {
     }
     const { revision } = this.#state;
     this.#reported.changes += changes.length;
-    if (revision - this.#reported.revision >= POLL.revisions || this.#reported.changes >= POLL.changes) this.#report();
+    if (revision - this.#reported.revision >= POLL.revisions || this.#reported.changes >= POLL.changes) this.report();
   }
 
   /** Counts a command. The pieces of a large value push changes out of the history before they make one. */
@@ -138,8 +138,7 @@ export class WatchGroups {
     if (this.#groups.size === 0) return;
     const { revision, historyBytes } = this.#state;
     this.#reported.bytes += bytes;
-    if (revision > this.#reported.revision && this.#reported.bytes >= POLL.shareOfHistory * historyBytes)
-      this.#report();
+    if (revision > this.#reported.revision && this.#reported.bytes >= POLL.shareOfHistory * historyBytes) this.report();
   }
 
   dropIdle(): void {
@@ -151,7 +150,8 @@ export class WatchGroups {
     for (const group of this.#groups.values()) this.#drop(group);
   }
 
-  #report(): void {
+  /** Answers all polls, so that their handles learn the present revision. */
+  report(): void {
     this.#reported = { revision: this.#state.revision, changes: 0, bytes: 0 };
     for (const id of this.#groups.keys()) this.interrupt(id);
   }

@@ -84,8 +84,18 @@ export class ChangeHistory {
 
   /** Drops the oldest steps while they are too old, were made before `minInput`, or take too much memory. */
   trim(time: number, minInput: number, maxMemoryBytes: number): void {
+    this.#dropWhile((step) => this.sweepAt <= time || step.input < minInput || this.memoryBytes > maxMemoryBytes);
+  }
+
+  /** Drops the oldest steps until `firstOffset` is not before this offset. */
+  forget(before: number): void {
+    const last = this.#steps.findLastIndex((step) => step !== undefined && step.offset < before);
+    this.#dropWhile(() => this.#first <= last);
+  }
+
+  #dropWhile(isDropped: (oldest: PackedStep) => boolean): void {
     for (let step = this.#steps[this.#first]; step !== undefined; step = this.#steps[++this.#first]) {
-      if (this.sweepAt > time && step.input >= minInput && this.memoryBytes <= maxMemoryBytes) break;
+      if (!isDropped(step)) break;
       this.floor = step.lastRevision;
       this.memoryBytes -= step.memoryBytes;
       this.#steps[this.#first] = undefined;

@@ -16,10 +16,10 @@ import type { KeyView } from './key-index.js';
 import { keyOf } from './key-map.js';
 
 const RADIX = 128;
-const ID_DIGITS = 5;
+export const ID_DIGITS = 5;
 /** Enough for every safe integer. */
-const MAX_DIGITS = 8;
-const ROOT = '\0~';
+export const MAX_DIGITS = 8;
+export const ROOT = '\0~';
 const BASE = new RegExp(`^${ROOT}[^\0]+\0[^\0]+\0`);
 
 /** The most bytes of a record's key after the stream's name. */
@@ -91,7 +91,7 @@ export function tailOf(view: KeyView, base: string): Tail | undefined {
   return parsed && { key, number: parsed.number, streamId: parsed.streamId, isMark: parsed.isMark };
 }
 
-function digitsOf(value: number, count: number): string {
+export function digitsOf(value: number, count: number): string {
   let digits = '';
   for (let rest = value; digits.length < count; rest = Math.floor(rest / RADIX))
     digits = String.fromCharCode(rest % RADIX) + digits;
@@ -99,7 +99,7 @@ function digitsOf(value: number, count: number): string {
 }
 
 /** @returns NaN if a byte is no digit */
-function numberAt(key: Buffer, from: number, to: number): number {
+export function numberAt(key: Buffer, from: number, to: number): number {
   let value = 0;
   for (let i = from; i < to; i++) value = key[i]! < RADIX ? value * RADIX + key[i]! : Number.NaN;
   return value;

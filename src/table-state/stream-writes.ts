@@ -1,28 +1,39 @@
 /** Turns the calls that change streams into writes of ordinary keys. It reads the index, and changes nothing. */
 import type { KeyView } from './key-index.js';
 import { bytesOf, keyOf } from './key-map.js';
+import { type Link, lastLinkOf, linkKeyOf, orderBaseOf } from './order-keys.js';
 import type { Write } from './staged-batches.js';
 import { baseOf, boundOf, NO_TAIL, streamKeyOf, type Tail, tailOf } from './stream-keys.js';
 import type { AppendCall, Item, Place, Range, TrimCall } from './table-calls.js';
 
-/** The stream's last key is malformed, so its next number is unknown. */
+/** The last key of the stream, or of its set's order, is malformed, so its next number is unknown. */
 export type Malformed = 'malformed stream';
 
 export interface AppendPlan {
   readonly writes: Write[];
   /** The items of the call's result. */
   readonly ends: Item<never>[];
-  /** The bytes of the records' keys, which the command does not hold. */
+  /** The bytes of the keys of the records and links, which the command does not hold. */
   readonly keyBytes: number;
 }
 
-/** Plans the writes of an append, giving each record its stream's next number. @returns 'conflict' if a stream is not as expected */
+/**
+ * Plans the writes of an append, giving each record its stream's next number, and in an ordered set the next position.
+ * @param hasOrders whether `ORDER_VERSION` is in effect
+ * @returns 'conflict' if a stream is not as expected
+ */
 export function planAppend(
   view: KeyView,
-  [, , , set, newId, appends]: AppendCall,
+  [, , , set, newId, appends, isOrdered]: AppendCall,
   placeOf: (value: Buffer) => Place,
+  hasOrders: boolean,
 ): AppendPlan | 'conflict' | Malformed {
   const prefix = keyOf(set);
+  const orderBase = orderBaseOf(prefix);
+  const lastLink = hasOrders ? lastLinkOf(view, orderBase) : undefined;
+  if (lastLink === 'malformed') return 'malformed stream';
+  let order: Pick<Link, 'position' | 'orderId'> | undefined =
+    lastLink ?? (isOrdered && { position: 0, orderId: newId });
   const tails = new Map<string, Tail>();
   const writes: Write[] = [];
   const ends: Item<never>[] = [];
@@ -43,6 +54,13 @@ export function planAppend(
     // The old mark is deleted only after the new records are written, since `follow` takes the deletion of a stream's last key for the
     // deletion of the stream.
     if (old.isMark && tail !== old) writes.push({ key: old.key, value: null, ttlMs: 0 });
+    if (order !== undefined && values.length > 0) {
+      const count = values.length;
+      order = { position: order.position + count, orderId: order.orderId };
+      const key = linkKeyOf(orderBase, { ...order, streamId: tail.streamId, count, last: tail.number });
+      writes.push({ key, value: placeOf(stream), ttlMs: 0 });
+      keyBytes += key.length;
+    }
     tails.set(base, tail);
     ends.push([null, null, tail.number, tail.streamId]);
   }

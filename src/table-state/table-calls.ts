@@ -15,6 +15,10 @@ export const BULK_VERSION = 2;
 export const PACKED_VERSION = 3;
 /** The machine version that has the calls `append` and `trim`. It needs feature level 11. */
 export const STREAMS_VERSION = 3;
+/** The machine version from which appends to an ordered set of streams write links. It needs feature level 12. */
+export const ORDER_VERSION = 4;
+/** The machine version that has the command `forget`. It needs feature level 12. */
+export const PURGE_VERSION = 4;
 
 export const MAX_KEY_BYTES = 64 * 1024;
 /** The limit on the name of a stream, and on that of a set of streams. */
@@ -62,7 +66,8 @@ export type Append = readonly [
 ];
 /**
  * A `write` that also appends to streams (stream-keys.ts). Those that it creates get `newId`. Its result has an item for each `Append`, with
- * the stream's last number in place of the revision, and its id in place of the expiry.
+ * the stream's last number in place of the revision, and its id in place of the expiry. With `isOrdered`, a set that has no order
+ * (order-keys.ts) gets one, whose id is `newId` too.
  */
 export type AppendCall = readonly [
   'append',
@@ -71,6 +76,7 @@ export type AppendCall = readonly [
   setPrefix: Buffer,
   newId: number,
   readonly Append[],
+  isOrdered?: true,
 ];
 /** A `clear` of a stream's records before a number, which leaves a mark in place of the last one. */
 export type TrimCall = readonly ['trim', setPrefix: Buffer, stream: Buffer, before: number, markValue: Buffer];
@@ -114,6 +120,21 @@ export type Delivery<Value = Sent> = readonly [
 /** The watches that are still waiting have no changes up to the revision `quietTo`. */
 export type PollReply<Value = Sent> = readonly [token: number, quietTo: number, Delivery<Value>[]] | Refusal | 'lost';
 
+/** How far a purge has come. */
+export interface PurgeProgress {
+  /**
+   * - `preparing`: it checks the disks, and lets watches and large batches get past the deletions.
+   * - `copying`: it writes the live values again.
+   * - `trimming`: it takes a snapshot and deletes the old log. A running backup delays that.
+   * - `erasing`: each node replaces its journal files.
+   */
+  readonly step: 'preparing' | 'copying' | 'trimming' | 'erasing' | 'done';
+  /** The share of the old log whose live values have been copied, from 0 to 1. */
+  readonly copied: number;
+  /** The ids of the nodes that the purge is waiting for, since they are down or behind. */
+  readonly waitingFor: readonly number[];
+}
+
 /** Each request may be repeated. 0.4.0 knows only the first four. Only a local handle may ask for values `asText`. */
 export type Request =
   | readonly ['open', nonce: number]
@@ -124,7 +145,9 @@ export type Request =
   | readonly ['interrupt', group: number]
   | readonly ['read', pin: number, revision: number, Read, asText?: true]
   | readonly ['unpin', pins: readonly number[]]
-  | readonly ['fetch', Piece];
+  | readonly ['fetch', Piece]
+  /** See table-leader/purger.ts. The first request of a purge has the ticket 0, and later ones that of the last reply. */
+  | readonly ['purge', ticket: number];
 
 export interface Replies {
   /** The session's id. */
@@ -137,6 +160,7 @@ export interface Replies {
   read: Result<Sent> | Refusal | 'lost';
   unpin: null;
   fetch: Buffer | Refusal | 'lost';
+  purge: readonly [ticket: number, PurgeProgress] | Refusal;
 }
 
 /** Where a value is: the offset of its command, and its bytes within that command's body. */
@@ -227,11 +251,6 @@ export function needsLevel9(table: string): VarveError {
   return new VarveError('BATCH_TOO_LARGE', `table "${table}": ${problem}: upgrade all nodes, or split the batch`);
 }
 
-export function needsLevel11(table: string): VarveError {
-  const advice = 'upgrade all nodes, and start them without --feature-level';
-  return new VarveError('UNSUPPORTED_VERSION', `table "${table}": streams need feature level 11: ${advice}`);
-}
-
 type Test = (value: unknown) => boolean;
 
 function tuple(...tests: Test[]): Test {
@@ -267,7 +286,14 @@ const isAppend = tuple(isName, listOf(isBytes, MAX_OPERATIONS), or(undefined, is
 const isStreamId: Test = (value) => isInteger(value, 1, MAX_STREAM_ID);
 const isCall = tagged({
   ...READS,
-  append: [isOperations, isConditions, isName, isStreamId, listOf(isAppend, MAX_OPERATIONS)],
+  append: [
+    isOperations,
+    isConditions,
+    isName,
+    isStreamId,
+    listOf(isAppend, MAX_OPERATIONS),
+    or(undefined, (value) => value === true),
+  ],
   trim: [isName, isName, isCount, (value) => Buffer.isBuffer(value) && value.length === 1],
   write: [isOperations, isConditions],
   clear: [isRange],
@@ -285,6 +311,7 @@ const isRequest = tagged({
   read: [isCount, isCount, tagged(READS)],
   unpin: [isIds],
   fetch: [tuple(isCount, isLength, isLength, isCount)],
+  purge: [isCount],
 });
 
 /**

@@ -9,6 +9,8 @@
  * then carried out in slices that no reader sees (machine/sliced-machine.ts).
  *
  * From version 3 on, snapshots are packed, and calls number and trim the records of streams (stream-writes.ts).
+ *
+ * From version 4 on, appends to an ordered set write links (order-keys.ts), and a purge can make the state forget its past.
  */
 import { crc32c } from '../disk/addon.js';
 import { invariant } from '../errors/errors.js';
@@ -32,7 +34,8 @@ import {
   type Location,
   lengthOf,
   type Operation,
-  PACKED_VERSION,
+  ORDER_VERSION,
+  PURGE_VERSION,
   type Piece,
   type Place,
   placesOf,
@@ -55,9 +58,14 @@ export interface Limits {
 export type StoredLimits = readonly [memoryBytes: number, segmentBytes: number, mayAddKeys: boolean];
 /**
  * The body of `calls` is a handle's request, and that of `copy` a list of `Copy`. `tick` lets time pass, and may count
- * the snapshot that follows it as dead bytes.
+ * the snapshot that follows it as dead bytes. `forget` drops the history up to its last change from before an offset. It also begins an
+ * extent of the `ValueSpace`, so that the log can be trimmed up to the command once the earlier values are copied.
  */
-export type TableCommand = readonly ['calls', StoredLimits] | readonly ['copy'] | readonly ['tick', deadBytes?: number];
+export type TableCommand =
+  | readonly ['calls', StoredLimits]
+  | readonly ['copy']
+  | readonly ['tick', deadBytes?: number]
+  | readonly ['forget', before: number];
 /** A value, or one piece of a large value, that is written again at the end of the log so that its old segment can be deleted. */
 export type Copy = readonly [key: Buffer, revision: number, value: Buffer, piece?: number];
 /**
@@ -97,7 +105,7 @@ const ANSWER_BYTES = 32;
 const CONDITION_FAILED: Outcome = [0, false, []];
 
 export class TableState extends SlicedMachine implements PartedStateMachine<TableCommand, Outcome[] | null, Part> {
-  readonly version = PACKED_VERSION;
+  readonly version = PURGE_VERSION;
   readonly zeroCopy = true;
   /** Rises by one with each write whose conditions hold, each `clear` that deletes a key, and each round of expiry. */
   revision = 0;
@@ -143,6 +151,12 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
     const [kind, detail] = command;
     if (kind === 'tick') {
       this.space.written += detail ?? 0;
+      return null;
+    }
+    if (kind === 'forget') {
+      invariant(entry.version >= PURGE_VERSION, 'the leader raises the version before it purges');
+      this.history.forget(detail);
+      this.space.record(entry.offset, 0, 0);
       return null;
     }
     const body = entry.body!;
@@ -311,11 +325,12 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
   }
 
   #append(call: AppendCall, entry: Entry): Outcome {
-    const [, operations, conditions, , , appends] = call;
+    const [, operations, conditions, , , appends, isOrdered] = call;
+    invariant(!isOrdered || entry.version >= ORDER_VERSION, 'the leader raises the version before it orders a set');
     this.#work += TOUCH_WORK * (operations.length + conditions.length);
     for (const [, values] of appends) this.#work += TOUCH_WORK * (1 + values.length);
     if (!this.#allHold(conditions)) return CONDITION_FAILED;
-    const plan = planAppend(this.index, call, (value) => placeOf(value, entry));
+    const plan = planAppend(this.index, call, (value) => placeOf(value, entry), entry.version >= ORDER_VERSION);
     if (typeof plan === 'string') return plan === 'conflict' ? CONDITION_FAILED : plan;
     this.#work += plan.keyBytes;
     const writes = writesOf(operations, entry).concat(plan.writes);

@@ -61,6 +61,17 @@ export class ValueSpace {
     return this.#newest.offset;
   }
 
+  /** The offset at which the newest extent begins. */
+  get newestOffset(): number {
+    return this.#newest.offset;
+  }
+
+  /** The bytes of the commands from `firstOffset` up to an extent's offset. */
+  bytesBefore(end: number): number {
+    if (this.firstOffset >= end) return 0;
+    return (this.#extents.find(({ offset }) => offset >= end)?.written ?? this.written) - this.freedBytes;
+  }
+
   /** Counts a command, before its values are added. */
   record(offset: number, bodyBytes: number, extentBytes: number): void {
     const { written } = this;

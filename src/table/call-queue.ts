@@ -17,7 +17,6 @@ import {
   largestValue,
   MAX_CALLS,
   needsLevel9,
-  needsLevel11,
   type Read,
   type Refusal,
   type Replies,
@@ -26,6 +25,7 @@ import {
   type Sent,
   SMALL_VALUE_BYTES,
 } from '../table-state/table-calls.js';
+import { featureOf, needsLevel, newestFeatureOf, type TableFeature } from '../table-state/table-features.js';
 import { GOODBYE_MS, isOldLeader, randomId, type TableLink } from './table-link.js';
 
 /** A request takes no further call beyond this size. Reading one of its values later means checking all of it. */
@@ -81,13 +81,13 @@ export interface Task {
 }
 
 /** The leader accepts or refuses all calls of one kind alike. */
-type Kind = 'read' | `${'' | 'stream '}${'delete' | 'small put' | 'put'}`;
+type Kind = 'read' | `${TableFeature} ${'delete' | 'small put' | 'put'}`;
 
 function kindOf(call: Call): Kind {
   if (!isWrite(call)) return 'read';
   const bytes = largestValue(call);
   const kind = bytes < 0 ? 'delete' : bytes <= SMALL_VALUE_BYTES ? 'small put' : 'put';
-  return isStreamCall(call) ? `stream ${kind}` : kind;
+  return `${featureOf(call)} ${kind}`;
 }
 
 /** @param read its buffers must not change */
@@ -126,6 +126,8 @@ export class CallQueue {
   readonly #pending: Pending[] = [];
   #session: Session | undefined;
   #sending: Promise<void> | undefined;
+  /** The answer to the newest task, until the queue is empty. Tasks end in order. */
+  #last: Promise<Answer> | undefined;
   /** Lowered when a request is answered in part, since the rest was sent in vain. */
   #maxCalls = MAX_CALLS;
   /** Set after a refusal, until the queue is empty: a request then holds calls of one kind. */
@@ -148,10 +150,16 @@ export class CallQueue {
 
   /** @returns the answer to the task's last call */
   run(task: Task): Promise<Answer> {
-    return new Promise((resolve, reject) => {
+    this.#last = new Promise((resolve, reject) => {
       this.#pending.push({ task, prepared: undefined, rereads: 0, resolve, reject });
       this.#sending ??= this.#sendAll();
     });
+    return this.#last;
+  }
+
+  /** Resolves when the calls that were made so far have been answered, or have failed. */
+  async settled(): Promise<void> {
+    await this.#last?.catch(() => {});
   }
 
   /** Ends the session, after the calls that were made. */
@@ -173,6 +181,7 @@ export class CallQueue {
     }
     this.#isSeparating = false;
     this.#sending = undefined;
+    this.#last = undefined;
   }
 
   #nextCalls(): Prepared[] {
@@ -223,7 +232,8 @@ export class CallQueue {
     let mayPin = calls.some(({ kind }) => kind === 'read');
     const results = await this.#request(calls, session, mayPin).catch((error: unknown) => {
       if (isOldLeader(error) && isStaging(calls[0]!.call)) throw needsLevel9(this.link.name);
-      if (isOldLeader(error) && calls.some(({ call }) => isStreamCall(call))) throw needsLevel11(this.link.name);
+      if (isOldLeader(error) && calls.some(({ call }) => isStreamCall(call)))
+        throw needsLevel(this.link.name, newestFeatureOf(calls.map(({ call }) => call)));
       if (!isOldLeader(error) || !mayPin) throw error;
       mayPin = false;
       return this.#request(calls, session, mayPin);

@@ -12,11 +12,17 @@ export {
   type WatchOptions,
 } from './table.js';
 export type { TableOptions } from './table-options.js';
+export type { PurgeOptions } from './table-purge.js';
+export type { PurgeProgress } from '../table-state/table-calls.js';
 export {
+  type OrderedRecord,
+  type OrderFollowOptions,
+  type OrderReadOptions,
   type StreamAppend,
   type StreamAppendOptions,
   type StreamEnd,
   type StreamFollowOptions,
+  type StreamListOptions,
   type StreamReadOptions,
   type StreamRecord,
   TableStreams,

@@ -93,6 +93,21 @@ export class PinnedReads {
     });
   }
 
+  /** Reads a range, and then what fits into one reply, at one revision. */
+  scanBoth(range: Range, other: Read): Promise<[Found[], Found[]]> {
+    const id = ++this.#lastId;
+    const both = this.queue.add(prepareRead(['scan', range, true], id)).then(async (first) => {
+      const reads = Promise.all([this.#scanRest(id, range, first), this.readAt(id, first.revision, other)]);
+      const [found, answer] = await reads;
+      return [found, answer.found] as [Found[], Found[]];
+    });
+    this.#unfinished.add(both);
+    return both.finally(() => {
+      this.#unfinished.delete(both);
+      this.release(id);
+    });
+  }
+
   /** @throws VarveError SESSION_EXPIRED if the pin is lost */
   async readAt(pin: number, revision: number, read: Read, mayBeText = false): Promise<Answer> {
     const { link } = this.queue;

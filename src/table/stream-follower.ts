@@ -10,9 +10,9 @@ import type { StoredRecord, StreamReader } from './stream-reader.js';
 import type { WatchPolls } from './watch-polls.js';
 
 /** The records that a follower holds while it catches up. */
-const PAGE_RECORDS = 512;
+export const PAGE_RECORDS = 512;
 /** The error codes with which a read fails during an outage. It is then repeated. */
-const PASSING: ReadonlySet<string> = new Set(['TIMEOUT', 'SESSION_EXPIRED']);
+export const PASSING: ReadonlySet<string> = new Set(['TIMEOUT', 'SESSION_EXPIRED']);
 
 export interface FollowerStart {
   readonly after: number | undefined;

@@ -12,6 +12,17 @@ export interface StoredRecord extends StreamKey {
   readonly value: Buffer;
 }
 
+/** The records to read: at most `limit` of those between two numbers. */
+export interface Span {
+  readonly after: number;
+  readonly before: number;
+  readonly limit: number;
+  readonly isReverse: boolean;
+}
+
+/** Stands for no bound, or no limit. */
+export const ALL = Number.MAX_SAFE_INTEGER;
+
 export class StreamReader {
   /** The prefix of the stream's keys. */
   readonly base: string;
@@ -29,17 +40,21 @@ export class StreamReader {
     return `table "${this.#reads.queue.link.name}": stream ${shown(this.#stream)}`;
   }
 
-  async read(after: number, before: number, limit: number, isReverse: boolean): Promise<StoredRecord[]> {
-    const { base } = this;
-    // One key more is read, since one may be a mark, which only keeps the stream's last number and is no record.
-    const keys = Math.min(limit + 1, Number.MAX_SAFE_INTEGER);
-    const range: Range = [bytesOf(boundOf(base, after + 1)), bytesOf(boundOf(base, before)), isReverse, keys];
-    const records: StoredRecord[] = [];
-    for (const found of await this.#reads.scan(range)) {
-      const record = this.parse(found);
-      if (!record.isMark && records.length < limit) records.push(record);
+  async read(span: Span): Promise<StoredRecord[]> {
+    return this.#recordsOf(await this.#reads.scan(this.#rangeOf(span)), span);
+  }
+
+  /** Reads records and the stream's last key at one revision. */
+  async readWithTail(span: Span): Promise<{ records: StoredRecord[]; tail: StreamKey }> {
+    const range = this.#rangeOf(span);
+    const tailOf = (last: Found | undefined): StreamKey => (last === undefined ? NO_TAIL : this.parse(last));
+    // A read of the whole stream has its last key, and needs no pin.
+    if (span.after === 0 && span.before === ALL && span.limit === ALL) {
+      const found = await this.#reads.scan(range);
+      return { records: this.#recordsOf(found, span), tail: tailOf(found.at(span.isReverse ? 0 : -1)) };
     }
-    return records;
+    const [found, [last]] = await this.#reads.scanBoth(range, this.#tailRead);
+    return { records: this.#recordsOf(found, span), tail: tailOf(last) };
   }
 
   /** Reads at most a page of the keys after a number. */
@@ -50,8 +65,7 @@ export class StreamReader {
 
   /** @returns also the table's revision at which this was the last key */
   async tail(): Promise<Tail & { readonly asOf: number }> {
-    const { base } = this;
-    const { revision, found } = await this.#send(['scan', [bytesOf(base), bytesOf(endOf(base)), true, 1], false]);
+    const { revision, found } = await this.#send(this.#tailRead);
     const [last] = found;
     return { ...(last === undefined ? NO_TAIL : { ...this.parse(last), key: keyOf(last.key!) }), asOf: revision };
   }
@@ -68,6 +82,25 @@ export class StreamReader {
       return { number: parsed.number, streamId: parsed.streamId, isMark: parsed.isMark, value: value! };
     const problem = `${this.name} has the key ${key!.toString('hex')} (hex), which no append has written`;
     throw new VarveError('INVALID_ARGUMENT', `${problem}: delete that key, or the stream`);
+  }
+
+  get #tailRead(): Read {
+    return ['scan', [bytesOf(this.base), bytesOf(endOf(this.base)), true, 1], false];
+  }
+
+  #rangeOf({ after, before, limit, isReverse }: Span): Range {
+    const { base } = this;
+    // One key more is read, since one may be a mark, which only keeps the stream's last number and is no record.
+    return [bytesOf(boundOf(base, after + 1)), bytesOf(boundOf(base, before)), isReverse, Math.min(limit + 1, ALL)];
+  }
+
+  #recordsOf(keys: readonly Found[], { limit }: Span): StoredRecord[] {
+    const records: StoredRecord[] = [];
+    for (const found of keys) {
+      const record = this.parse(found);
+      if (!record.isMark && records.length < limit) records.push(record);
+    }
+    return records;
   }
 
   #send(read: Read): Promise<Answer> {

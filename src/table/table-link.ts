@@ -20,6 +20,7 @@ import { FrameType } from '../rpc/protocol.js';
 import { openStore } from '../store/store.js';
 import { isTopicName, TABLE_MACHINE } from '../conventions/topic-name.js';
 import { MAX_CALL_BYTES, type Replies, type Request } from '../table-state/table-calls.js';
+import { answerErasure, LOCAL_NODE } from '../table-leader/replica-erasure.js';
 import { TABLE_MACHINE_OPTIONS, TableMachine } from '../table-leader/table-machine.js';
 import { DEFAULT_SEGMENT_BYTES, FIXED_SEGMENTS } from '../table-leader/value-reclaimer.js';
 import type { TableOptions } from './table-options.js';
@@ -142,6 +143,10 @@ async function openLocal(name: string, options: LinkOptions, warn: (error: Varve
       segmentBytes: log.options.segmentBytes,
       growsSegments: options.segmentBytes === undefined,
       log,
+      nodes: {
+        ids: () => [LOCAL_NODE],
+        ask: (_, request) => answerErasure({ store, topicId: log.topicId, log, isMember: true }, request),
+      },
       // The only handle ends with the table, so it cannot leave pins behind.
       pinIdleMs: Infinity,
       mayUpgrade: () => true,

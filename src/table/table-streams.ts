@@ -4,6 +4,7 @@ import type { AbstractDatabaseOptions } from 'abstract-level';
 import { checkSignal } from '../concurrency/abort.js';
 import { BOOLEAN, check, checkInteger, checkOptionNames, invalid } from '../errors/arguments.js';
 import { VarveError } from '../errors/errors.js';
+import { shown } from '../errors/shown.js';
 import { bytesOf, keyOf } from '../table-state/key-map.js';
 import { baseOf, endOf, MARK_VALUE, MAX_STREAM_ID, setPrefixOf } from '../table-state/stream-keys.js';
 import {
@@ -16,9 +17,11 @@ import {
 } from '../table-state/table-calls.js';
 import type { Answer } from './answers.js';
 import type { CallQueue } from './call-queue.js';
+import { type LinkedRecord, OrderReader, type OrderStart } from './order-reader.js';
 import type { PinnedReads } from './pinned-reads.js';
 import { StreamFollower } from './stream-follower.js';
-import { type StoredRecord, StreamReader } from './stream-reader.js';
+import { listStreams } from './stream-listing.js';
+import { ALL, type Span, type StoredRecord, StreamReader } from './stream-reader.js';
 import type { TableCondition, TableOperation } from './table.js';
 import { randomId } from './table-link.js';
 import { type BatchSender, clearRange } from './table-writes.js';
@@ -28,6 +31,11 @@ import type { WatchPolls } from './watch-polls.js';
 export interface TableStreamsOptions<Value = string> {
   /** The encoding of the records' values. Default: the table's. */
   readonly valueEncoding?: AbstractDatabaseOptions<unknown, Value>['valueEncoding'];
+  /**
+   * Gives all records of the set one order, for `readAll` and `followAll`. The order begins with the first append that has this option, and
+   * from then on takes the appends of all handles. Default false.
+   */
+  readonly ordered?: boolean | undefined;
 }
 
 /** The records for one stream, in `TableStreams.append`. */
@@ -88,8 +96,42 @@ export interface StreamFollowOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
+/** A record of an ordered set of streams. */
+export interface OrderedRecord<Value = string> extends StreamRecord<Value> {
+  readonly stream: string;
+  /** Its place in the order, from 1. Deleted records leave gaps. */
+  readonly position: number;
+  /** A random number that the order got with its first record. It gets another if the table is cleared, or salvaged with losses. */
+  readonly orderId: number;
+}
+
+/** Settings of `TableStreams.readAll`. */
+export interface OrderReadOptions {
+  /** The position of the last record that the caller has. Default 0. */
+  readonly after?: number | undefined;
+  /** The id of the order that `after` refers to. Default, and 0: whichever order the set has. */
+  readonly orderId?: number | undefined;
+  /** The most records to return. Default: all. */
+  readonly limit?: number | undefined;
+}
+
+/** Settings of `TableStreams.followAll`. */
+export interface OrderFollowOptions extends Omit<OrderReadOptions, 'limit'> {
+  /** Ends the iteration, which then throws the signal's reason. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** Settings of `TableStreams.list`. */
+export interface StreamListOptions {
+  /** Only names that begin with this are listed. Default: all. */
+  readonly prefix?: string | undefined;
+  /** Only names that sort after this one are listed. Default: no bound. */
+  readonly after?: string | undefined;
+}
+
 /** The parts of a table's handle that `TableStreams` uses. */
 interface StreamHost<Value, TableKey, TableValue> {
+  readonly isOrdered: boolean;
   readonly encoding: { encode(value: Value): unknown; decode(bytes: Buffer): Value };
   /** Runs a call in order with the handle's other calls, once the handle is open, and passes it the handle's current reads and polls. */
   whenOpen<T>(call: (reads: PinnedReads, polls: WatchPolls) => Promise<T>): Promise<T>;
@@ -109,6 +151,7 @@ const NOT_IN_NAMES = /[\0\p{Surrogate}]/u;
  */
 export class TableStreams<Value = string, TableKey = string, TableValue = Value> {
   readonly #host: StreamHost<Value, TableKey, TableValue>;
+  readonly #name: string;
   readonly #prefix: Buffer;
   /** The last id that was drawn for a new stream. Ids count up from a random one, so that this object never repeats one. */
   #lastId: number | undefined;
@@ -117,13 +160,14 @@ export class TableStreams<Value = string, TableKey = string, TableValue = Value>
   constructor(name: string, host: StreamHost<Value, TableKey, TableValue>) {
     encodeName('name of streams', name);
     this.#host = host;
+    this.#name = name;
     this.#prefix = setPrefixOf(name);
   }
 
   /**
    * Appends records to streams and applies the operations, all or nothing. A stream is created by its first record.
    * @returns where each stream ends after its records; false if an expectation or a condition failed, and nothing was written
-   * @throws VarveError BATCH_TOO_LARGE; UNSUPPORTED_VERSION below feature level 11; as a batch
+   * @throws VarveError BATCH_TOO_LARGE; UNSUPPORTED_VERSION below feature level 11, or 12 in an ordered set; as a batch
    */
   append(
     appends: readonly StreamAppend<Value>[],
@@ -136,9 +180,10 @@ export class TableStreams<Value = string, TableKey = string, TableValue = Value>
       const encoded = Array.from(appends, (append) => this.#encodeAppend(append));
       const newId = 1 + ((this.#lastId ?? randomId(queue.link)) % MAX_STREAM_ID);
       this.#lastId = newId;
-      const { revision, found } = await this.#host.attempt(conditions, operations, (plain, expected) =>
-        send(queue, ['append', plain, expected, this.#prefix, newId, encoded]),
-      );
+      const { revision, found } = await this.#host.attempt(conditions, operations, (plain, expected) => {
+        const call = ['append', plain, expected, this.#prefix, newId, encoded] as const;
+        return send(queue, this.#host.isOrdered ? [...call, true] : call);
+      });
       return revision > 0 && found.map(({ revision: last, expiresAt: streamId }) => ({ last, streamId }));
     });
   }
@@ -148,18 +193,60 @@ export class TableStreams<Value = string, TableKey = string, TableValue = Value>
    * @throws VarveError SESSION_EXPIRED as an iterator, if the records exceed one page of 4,096 or 1 MiB
    */
   read(stream: string, options: StreamReadOptions = {}): Promise<StreamRecord<Value>[]> {
-    const all = Number.MAX_SAFE_INTEGER;
+    return this.#withReader(stream, async (reader) =>
+      (await reader.read(spanOf(options))).map((record) => this.#decode(record)),
+    );
+  }
+
+  /**
+   * Like `read`, and tells where the stream ends at the same revision. A writer that decides on these records gives that end as its
+   * expectation.
+   * @throws VarveError SESSION_EXPIRED as `read`; with options, also if the leader changes during the call
+   */
+  readWithEnd(
+    stream: string,
+    options: StreamReadOptions = {},
+  ): Promise<StreamEnd & { records: StreamRecord<Value>[] }> {
     return this.#withReader(stream, async (reader) => {
-      checkOptionNames(options, ['after', 'before', 'limit', 'reverse']);
-      const { after = 0, before = all, limit = all, reverse = false } = options as StreamReadOptions;
-      const records = await reader.read(
-        checkInteger('after', after, 0),
-        checkInteger('before', before, 0),
-        checkInteger('limit', limit, 0),
-        check('reverse', reverse, BOOLEAN),
-      );
-      return records.map((record) => this.#decode(record));
+      const { records, tail } = await reader.readWithTail(spanOf(options));
+      return { records: records.map((record) => this.#decode(record)), last: tail.number, streamId: tail.streamId };
     });
+  }
+
+  /**
+   * Yields the names of the streams, in the order of their UTF-8 bytes. It reads a page at a time, so it may miss a stream that is created
+   * meanwhile, or yield one that was just deleted.
+   */
+  list(options: StreamListOptions = {}): AsyncGenerator<string, void> {
+    checkOptionNames(options, ['prefix', 'after']);
+    const { prefix = '', after } = options as StreamListOptions;
+    const prefixBytes = prefix === '' ? Buffer.alloc(0) : encodeName('prefix', prefix);
+    return this.#list(prefixBytes, after === undefined ? undefined : encodeName('after', after));
+  }
+
+  /**
+   * Reads the records of all streams of an ordered set, in the order of their appends. Deleted records are left out.
+   * @throws VarveError STREAM_DELETED if the order has another id; OFFSET_OUT_OF_RANGE if it does not reach `after`
+   */
+  readAll(options: OrderReadOptions = {}): Promise<OrderedRecord<Value>[]> {
+    return this.#host.whenOpen(async ({ queue }) => {
+      checkOptionNames(options, ['after', 'orderId', 'limit']);
+      const { limit = ALL } = options as OrderReadOptions;
+      const records = await this.#orderReader(queue, this.#startOf(options)).read(checkInteger('limit', limit, 0));
+      return records.map((record) => this.#decodeOrdered(record));
+    });
+  }
+
+  /**
+   * Yields what `readAll` returns, and then the new records as they come, without a gap or a repeat, until the table is closed. It waits
+   * out elections and outages.
+   * @throws VarveError as `readAll`; OFFSET_OUT_OF_RANGE also if the table has lost the record that it read last
+   */
+  followAll(options: OrderFollowOptions = {}): AsyncGenerator<OrderedRecord<Value>, void> {
+    checkOptionNames(options, ['after', 'orderId', 'signal']);
+    const { signal } = options as OrderFollowOptions;
+    checkSignal(signal);
+    return this.#followAll(this.#startOf(options), signal);
   }
 
   /** Tells where a stream ends, without reading a value. */
@@ -217,6 +304,36 @@ export class TableStreams<Value = string, TableKey = string, TableValue = Value>
     }
   }
 
+  async *#list(prefix: Buffer, after: Buffer | undefined): AsyncGenerator<string, void> {
+    yield* await this.#host.whenOpen(async ({ queue }) => listStreams(queue, keyOf(this.#prefix), prefix, after));
+  }
+
+  async *#followAll(start: OrderStart, signal: AbortSignal | undefined): AsyncGenerator<OrderedRecord<Value>, void> {
+    const records = await this.#host.whenOpen(async ({ queue }, polls) =>
+      this.#orderReader(queue, start).follow(polls, signal),
+    );
+    for await (const record of records) {
+      signal?.throwIfAborted();
+      yield this.#decodeOrdered(record);
+    }
+  }
+
+  #startOf({ after = 0, orderId = 0 }: OrderReadOptions): OrderStart {
+    if (!this.#host.isOrdered) {
+      const advice = `give { ordered: true } to streams(), for its writers too`;
+      throw new VarveError('INVALID_ARGUMENT', `the streams ${shown(this.#name)} have no order: ${advice}`);
+    }
+    return { after: checkInteger('after', after, 0), orderId: checkInteger('orderId', orderId, 0, MAX_STREAM_ID) };
+  }
+
+  #orderReader(queue: CallQueue, start: OrderStart): OrderReader {
+    return new OrderReader(queue, this.#name, keyOf(this.#prefix), start);
+  }
+
+  #decodeOrdered(record: LinkedRecord): OrderedRecord<Value> {
+    return { ...record, value: this.#host.encoding.decode(Buffer.from(record.value)) };
+  }
+
   #withReader<T>(stream: string, read: (reader: StreamReader) => Promise<T>): Promise<T> {
     return this.#host.whenOpen(async (reads) => read(new StreamReader(reads, stream, this.#baseOf(stream))));
   }
@@ -247,6 +364,17 @@ export class TableStreams<Value = string, TableKey = string, TableValue = Value>
   #decode({ number, value, streamId }: StoredRecord): StreamRecord<Value> {
     return { number, value: this.#host.encoding.decode(Buffer.from(value)), streamId };
   }
+}
+
+function spanOf(options: StreamReadOptions): Span {
+  checkOptionNames(options, ['after', 'before', 'limit', 'reverse']);
+  const { after = 0, before = ALL, limit = ALL, reverse = false } = options as StreamReadOptions;
+  return {
+    after: checkInteger('after', after, 0),
+    before: checkInteger('before', before, 0),
+    limit: checkInteger('limit', limit, 0),
+    isReverse: check('reverse', reverse, BOOLEAN),
+  };
 }
 
 function encodeName(what: string, name: string): Buffer {

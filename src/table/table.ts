@@ -11,7 +11,7 @@ import {
 } from 'abstract-level';
 import { pathAtCall } from '../system/options-at-call.js';
 import { abortable, checkSignal } from '../concurrency/abort.js';
-import { checkInteger, checkOptionNames, invalid, isObject } from '../errors/arguments.js';
+import { BOOLEAN, check, checkInteger, checkOptionNames, invalid, isObject } from '../errors/arguments.js';
 import type { ClientRuntime } from '../client/cluster-client.js';
 import { VarveError } from '../errors/errors.js';
 import type { Answer, Found } from './answers.js';
@@ -22,6 +22,7 @@ import { PinnedReads, type SnapshotOption, TableSnapshot } from './pinned-reads.
 import { owned, type RangeOptions, rangeOf, TableIterator } from './table-iterator.js';
 import { checkLocation, type LinkOptions, levelOptionsOf, openLink } from './table-link.js';
 import type { TableOptions } from './table-options.js';
+import { type PurgeOptions, purge } from './table-purge.js';
 import { TableStreams, type TableStreamsOptions } from './table-streams.js';
 import { type BatchSender, clearPinned, clearRange, writeBatch } from './table-writes.js';
 import { WatchPolls } from './watch-polls.js';
@@ -173,9 +174,10 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
    * @throws VarveError INVALID_ARGUMENT
    */
   streams<V = Value>(name: string, options: TableStreamsOptions<V> = {}): TableStreams<V, Key, Value> {
-    checkOptionNames(options, ['valueEncoding']);
-    const { valueEncoding } = options as TableStreamsOptions<V>;
+    checkOptionNames(options, ['valueEncoding', 'ordered']);
+    const { valueEncoding, ordered = false } = options as TableStreamsOptions<V>;
     return new TableStreams<V, Key, Value>(name, {
+      isOrdered: check('ordered', ordered, BOOLEAN),
       encoding: this.valueEncoding<V, V>(valueEncoding as never),
       whenOpen: (call) => this.#whenOpen(() => call(this.#reads, this.#polls)),
       attempt: (conditions, operations, send) => this.#attempt(conditions, operations, send),
@@ -196,6 +198,16 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
     // The iteration reports a failure, and may begin later.
     start.catch(() => {});
     return this.#updates(checkKey(Buffer.from(prefix)), start, signal);
+  }
+
+  /**
+   * Resolves once no file of any replica has a key or value that was deleted or overwritten before this call. It writes the whole table
+   * again, while reads and writes go on. Iterators, snapshots and watches that are still behind it after a few seconds fail.
+   * @throws VarveError DISK_FULL without room for the copy; NOT_ENOUGH_NODES, naming a node that is down; UNSUPPORTED_VERSION below feature
+   *   level 12; TIMEOUT. After an error, the table is intact and may still have the deleted bytes
+   */
+  purge(options: PurgeOptions = {}): Promise<void> {
+    return this.#whenOpen(() => purge(this.#calls, options));
   }
 
   /** Reads a range of encoded keys at one revision, with their expiries, in at least one page. @internal */

@@ -16,6 +16,7 @@ import type { AnyStateMachine } from '../../machine/state-machine.js';
 import type { NodeEvent } from '../../diagnostics/node-event.js';
 import { membersOf } from '../../raft/membership.js';
 import type { NodeId, Sender } from '../../raft/types.js';
+import type { Store } from '../../store/store.js';
 import { TABLE_MACHINE_OPTIONS, TableMachine } from '../../table-leader/table-machine.js';
 import { DEFAULT_SEGMENT_BYTES, FIXED_SEGMENTS } from '../../table-leader/value-reclaimer.js';
 import { TABLE_MACHINE } from '../../conventions/topic-name.js';
@@ -28,6 +29,7 @@ import { ReplicaMachineLog } from '../replica/replica-machine-log.js';
 import type { PeerLink } from '../wire/peer-link.js';
 import type { Channel } from './channels.js';
 import { type MachineReport, ReplicaComparison } from './replica-comparison.js';
+import { TableErasures } from './table-erasures.js';
 
 const REPORT_CHANNEL = '__machine_report';
 /** How many election timeouts a node has to report on its machine. */
@@ -45,6 +47,7 @@ export interface HostedMachinesOptions extends Pick<MachineContext, 'node'> {
   readonly self: Sender;
   readonly links: ReadonlyMap<NodeId, PeerLink>;
   readonly plane: ControlPlane;
+  readonly store: Store;
 }
 
 interface Hosted {
@@ -57,6 +60,7 @@ interface Hosted {
 
 export class HostedMachines {
   readonly #options: HostedMachinesOptions;
+  readonly #erasures: TableErasures;
   readonly #hosted = new Map<Replica, Hosted>();
   /** The machines that their own code, or the lack of it, has stopped. */
   readonly #failures = new WeakMap<Replica, VarveError>();
@@ -66,6 +70,7 @@ export class HostedMachines {
 
   constructor(options: HostedMachinesOptions) {
     this.#options = options;
+    this.#erasures = new TableErasures(options.node, options.store, options.options.electionMs);
   }
 
   /** Called when a replica is opened, before clients can write to it. */
@@ -80,6 +85,7 @@ export class HostedMachines {
   /** Factories are called from the next turn on, so that they can use the node that `Node.start` returns. */
   start(): void {
     this.#channel.serve((request) => this.#report(request));
+    this.#erasures.serve();
     const runWaiting = (): void => {
       const waiting = this.#waiting!;
       this.#waiting = undefined;
@@ -286,6 +292,7 @@ export class HostedMachines {
       segmentBytes: options.segmentBytes,
       growsSegments: options.segmentBytes === DEFAULT_SEGMENT_BYTES && !isFixed,
       log: replica.log,
+      nodes: this.#erasures.nodesOf(replica),
       pinIdleMs: TABLE_PIN_IDLE_MS,
       mayUpgrade: (feature) => supports(plane.controller.commonLevel, feature),
       keepHeadroom: () => node.keepHeadroom([topic]),

@@ -412,6 +412,7 @@ export class NodeCore {
       node: this.#node,
       options: this.options,
       links: this.replication.links,
+      store: this.store,
     });
     for (const replica of this.#node.replicas) machines.opened(replica);
     this.#machines = machines;

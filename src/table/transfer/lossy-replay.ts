@@ -13,6 +13,7 @@ import { decodeRecord, decodeRequest, MachineRecord, type SessionKey } from '../
 import { unpack } from '../../machine/values.js';
 import type { KeyIndex, Row } from '../../table-state/key-index.js';
 import { bytesOf, keyOf } from '../../table-state/key-map.js';
+import { findLink } from '../../table-state/order-keys.js';
 import { baseOf, endOf, findStreamKey } from '../../table-state/stream-keys.js';
 import {
   type AppendCall,
@@ -192,15 +193,15 @@ export class LossyReplay {
   }
 
   /**
-   * Keeps the records of two streams with one name from mixing, if the deletion of the older one was lost: only the newer stream stays.
-   * @returns false if the key belongs to the older stream
+   * Keeps the keys of two streams or orders with one name from mixing, if the deletion of the older one was lost: only the newer one stays.
+   * @returns false if the key belongs to the older one
    */
   #keepNewerStream(key: Buffer, revision: number): boolean {
-    const copied = findStreamKey(key);
+    const copied = ownerOf(key);
     if (copied === undefined) return true;
     const range: Range = [bytesOf(copied.base), bytesOf(endOf(copied.base)), false, Number.MAX_SAFE_INTEGER];
     const [first] = this.#index.range(range);
-    if (first === undefined || (findStreamKey(first[0]) ?? copied).streamId === copied.streamId) return true;
+    if (first === undefined || (ownerOf(first[0]) ?? copied).id === copied.id) return true;
     if (first[1].revision > revision) return false;
     this.#clear(range);
     return true;
@@ -224,6 +225,14 @@ export class LossyReplay {
       this.doubts.set(key, 'missing');
     }
   }
+}
+
+/** The stream or the order that a key belongs to, if any. */
+function ownerOf(key: Buffer): { readonly base: string; readonly id: number } | undefined {
+  const record = findStreamKey(key);
+  if (record !== undefined) return { base: record.base, id: record.streamId };
+  const link = findLink(key);
+  return link && { base: link.base, id: link.orderId };
 }
 
 function stage(session: Session, call: Exclude<StagingCall, { 0: 'commit' }>, record: StoredRecord): void {

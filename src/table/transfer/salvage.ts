@@ -4,11 +4,12 @@
  * The promise: every value in the new table was once written to its key, and a key without a doubt has the value that the table had.
  *
  * A lost write may have appended to any stream, and that stream would then reuse the lost records' numbers. So if a write was lost, all
- * streams get new ids, and a reader that knows the old id cannot mistake a new record for one that it has already read.
+ * streams and orders get new ids, and a reader that knows the old id cannot mistake a new record for one that it has already read.
  */
 import { randomInt } from 'node:crypto';
 import type { KeyView } from '../../table-state/key-index.js';
 import { bytesOf, keyOf } from '../../table-state/key-map.js';
+import { findLink, lastLinkOf, linkKeyOf, markOf } from '../../table-state/order-keys.js';
 import { findStreamKey, MARK_VALUE, MAX_STREAM_ID, streamKeyOf, tailOf } from '../../table-state/stream-keys.js';
 import type { LinkOptions } from '../table-link.js';
 import { ALL_KEYS, EntryWriter, type KeyEntry, withTable } from './entries.js';
@@ -65,19 +66,25 @@ export async function salvageTable(
   return { keys, damage, hasLostKeys: rest.hasLostKeys };
 }
 
-/** Gives a stream's key another id, and returns any other key as it is. Streams that had different ids still do. */
+/** Gives the key of a record or a link other ids, and returns any other key as it is. Streams that had different ids still do. */
 function withShiftedId(key: Buffer, shift: number): Buffer {
+  const shifted = (id: number): number => 1 + ((id - 1 + shift) % MAX_STREAM_ID);
   const record = findStreamKey(key);
-  if (record === undefined) return key;
-  const streamId = 1 + ((record.streamId - 1 + shift) % MAX_STREAM_ID);
-  return bytesOf(streamKeyOf(record.base, { ...record, streamId }));
+  if (record !== undefined) return bytesOf(streamKeyOf(record.base, { ...record, streamId: shifted(record.streamId) }));
+  const link = findLink(key);
+  if (link === undefined) return key;
+  return bytesOf(linkKeyOf(link.base, { ...link, orderId: shifted(link.orderId), streamId: shifted(link.streamId) }));
 }
 
-/** A stream whose last key is unreadable gets a mark, so that it does not give that number again. */
+/** A stream or an order whose last key is unreadable gets a mark, so that it does not give that number or position again. */
 function markFor(index: KeyView, lost: Buffer): KeyEntry[] {
+  const mark = (key: string): KeyEntry[] => [{ key: bytesOf(key), value: MARK_VALUE, expiresAt: 0 }];
   const record = findStreamKey(lost);
-  if (record === undefined || tailOf(index, record.base)?.key !== keyOf(lost)) return [];
-  return [{ key: bytesOf(streamKeyOf(record.base, { ...record, isMark: true })), value: MARK_VALUE, expiresAt: 0 }];
+  if (record !== undefined && tailOf(index, record.base)?.key === keyOf(lost))
+    return mark(streamKeyOf(record.base, { ...record, isMark: true }));
+  const link = findLink(lost);
+  const last = link && lastLinkOf(index, link.base);
+  return typeof last === 'object' && last.position === link!.position ? mark(linkKeyOf(link!.base, markOf(last))) : [];
 }
 
 async function readThrough(log: StoredLog, from: number, rest: LossyReplay): Promise<Damage[]> {

@@ -6,7 +6,7 @@ import { FrameType } from '../../../src/rpc/protocol.js';
 import { sleep } from '../../cluster/harness.js';
 import { sized } from '../../size.js';
 import { clientTable, codeOf, keysOf, machineOf, simulateTable, tableOf } from '../tables.js';
-import { take, to } from './streams.js';
+import { numbersOf, take, to } from './streams.js';
 
 test('eight handles append to one stream with one request each time, and once each when the leader stops', async () => {
   const { cluster, table } = await simulateTable(3);
@@ -113,6 +113,7 @@ test('malformed appends never reach the log', async () => {
     ['append', [], [], name, 2 ** 35, [[name, [name]]]],
     ['append', [], [], name, 1, [[name, ['text']]]],
     ['append', [], [], name, 1, [[Buffer.alloc(2000), Array(3000).fill(name)]]],
+    ['append', [], [], name, 1, [[name, [name]]], 1],
     ['trim', name, name, -1, name],
     ['trim', name, name, 1],
   ]) {
@@ -121,4 +122,40 @@ test('malformed appends never reach the log', async () => {
     expect(await codeOf(connection.request(FrameType.MachineCall, header, [body]))).toBe('INVALID_ARGUMENT');
   }
   expect(log.end).toBe(end);
+});
+
+test('eight handles append 200 times to an ordered set with 200 requests, and a follower gets each record once', async () => {
+  const { cluster, table } = await simulateTable(3);
+  const eventsOf = (handle) => handle.streams('events', { ordered: true });
+  const followed = take(eventsOf(table).followAll(), 200);
+  const respond = vi.spyOn(machineOf(cluster, await cluster.leader('kv')), 'respond');
+  const write = async (name: string) => {
+    const events = eventsOf(clientTable(cluster));
+    for (let i = 0; i < 25; i++) expect(await events.append([{ ...to(name, ''), expectedLast: i }])).not.toBe(false);
+  };
+  await Promise.all(keysOf(8).map(write));
+  expect(respond.mock.calls.filter(([[kind, session]]) => kind === 'calls' && session !== null)).toHaveLength(200);
+  const records = await followed;
+  expect(records.map(({ position }) => position)).toEqual(records.map((_, i) => i + 1));
+  for (const name of keysOf(8))
+    expect(numbersOf(records.filter(({ stream }) => stream === name))).toEqual(keysOf(25).map((_, i) => i + 1));
+});
+
+test('the records and the end of a stream are of one revision, although another handle appends', async () => {
+  const { cluster, table } = await simulateTable(1);
+  const other = clientTable(cluster).streams('events');
+  await other.append([to('a', 'first', 'second')]);
+  let isWriting = true;
+  const writing = (async () => {
+    for (let i = 0; i < 200; i++) await other.append([to('a', '')]);
+    isWriting = false;
+  })();
+  const ends = new Set();
+  while (isWriting) {
+    const { records, last } = await table.streams('events').readWithEnd('a', { after: 1 });
+    expect(records.at(-1).number).toBe(last);
+    ends.add(last);
+  }
+  await writing;
+  expect(ends.size).toBeGreaterThan(10);
 });

@@ -4,6 +4,15 @@ import type { Prng } from '../../../harness/prng.js';
 export const to = (stream, ...values) => ({ stream, values });
 export const numbersOf = (records) => records.map(({ number }) => number);
 
+export const withoutIds = (records) =>
+  records.map(({ position, stream, number, value }) => ({ position, stream, number, value }));
+
+export async function namesOf(streams, options?) {
+  const names = [];
+  for await (const name of streams.list(options)) names.push(name);
+  return names;
+}
+
 /** Takes records from a follower, and leaves it open. */
 export async function take(follower, count: number) {
   const records = [];
@@ -31,6 +40,9 @@ export class StreamsProgram {
   readonly model = new Map<string, ModelStream>();
   /** Every stream that has existed, with its name. */
   readonly everCreated: [string, ModelStream][] = [];
+  /** All records that were ever appended, by position. Empty unless the set is ordered. */
+  readonly order: { name: string; stream: ModelStream; number: number }[] = [];
+  readonly #isOrdered: boolean;
   readonly #table;
   readonly #streams;
   readonly #random: Prng;
@@ -39,9 +51,10 @@ export class StreamsProgram {
   #written = 0;
   #answers: Promise<{ call: string; seen: unknown; expected: unknown }>[] = [];
 
-  constructor(table, random: Prng, names: string[]) {
+  constructor(table, random: Prng, names: string[], ordered = false) {
     this.#table = table;
-    this.#streams = table.streams('events');
+    this.#streams = table.streams('events', { ordered });
+    this.#isOrdered = ordered;
     this.#random = random;
     this.#names = names;
   }
@@ -78,6 +91,21 @@ export class StreamsProgram {
     this.#expect(`read ${name} ${JSON.stringify(options)}`, seen, (reverse ? kept.reverse() : kept).slice(0, limit));
     const end = this.#streams.end(name).then(({ last, streamId }) => [last, isIdOf(stream, streamId)]);
     this.#expect(`end ${name}`, end, [all.length, true]);
+    // With options, the end takes a second request, which an election may refuse.
+    const both = this.#streams.readWithEnd(name).then(({ records, last }) => [numbersOf(records), last]);
+    this.#expect(`readWithEnd ${name}`, both, [
+      all.slice((stream?.first ?? 1) - 1).map(([number]) => number),
+      all.length,
+    ]);
+  }
+
+  /** The records of the order that are not deleted, as `readAll` gives them, without their ids. */
+  get keptOrder() {
+    return this.order.flatMap(({ name, stream, number }, i) =>
+      this.model.get(name) === stream && number >= stream.first
+        ? [{ position: i + 1, stream: name, number, value: stream.values[number - 1] }]
+        : [],
+    );
   }
 
   /** @returns the calls whose answers differ from the model's */
@@ -122,6 +150,8 @@ export class StreamsProgram {
       this.everCreated.push([name, this.model.get(name)]);
     }
     const stream = this.model.get(name);
+    for (const i of this.#isOrdered ? values.keys() : [])
+      this.order.push({ name, stream, number: stream.values.length + i + 1 });
     return { stream, last: stream?.values.push(...values) ?? 0 };
   }
 

@@ -17,7 +17,7 @@ import { LossyReplay } from '../../../src/table/transfer/lossy-replay.js';
 import { replay } from '../../../src/table/transfer/stored-table.js';
 import { smallCluster } from '../../backup/small-cluster.js';
 import { varve, varveWithInput } from '../../cli/varve.js';
-import { numbersOf, StreamsProgram, to } from '../streams/streams.js';
+import { numbersOf, StreamsProgram, to, withoutIds } from '../streams/streams.js';
 import { clientTable, del, keysOf, MIB, put } from '../tables.js';
 import { contentOf, filesOf, fingerprint, folderWith, hashOf, inFolder, newPath } from './folders.js';
 import { seedsOf } from '../../size.js';
@@ -379,3 +379,74 @@ test.each(SEEDS)('random streams %i: after each kind of damage, every record has
   }
   expect(kept).toBeGreaterThan(0);
 });
+
+const orderOf = (table) => table.streams('events', { ordered: true });
+
+test('an order that gives lost positions again has another id, and one whose last link is unreadable gives none again', async () => {
+  let checkpoint: { after: number; orderId: number };
+  const fillOrder = async (table) => {
+    for (const value of ['first', '<lost>']) await orderOf(table).append([to('a', value)]);
+    const [, { position, orderId }] = await orderOf(table).readAll();
+    checkpoint = { after: position, orderId };
+  };
+  const goOn = async (table) => {
+    await orderOf(table).append([to('b', 'x', 'y')]);
+    const positions = (records) => records.map(({ position, value }) => `${position} ${value}`);
+    const resumed = await orderOf(table)
+      .readAll(checkpoint)
+      .then(positions, ({ code }) => code);
+    return [positions(await orderOf(table).readAll()), resumed];
+  };
+  const folder = await folderWith(fillOrder, ONE_SEGMENT);
+  flip(folder, '<lost>');
+  expect((await salvageWith(goOn, folder)).content).toEqual([
+    ['1 first', '3 x', '4 y'],
+    ['3 x', '4 y'],
+  ]);
+  flipSnapshots(folder);
+  expect((await salvageWith(goOn, folder)).content).toEqual([['1 first', '2 x', '3 y'], 'STREAM_DELETED']);
+});
+
+test.each(SEEDS)(
+  'random order %i survives a purge and a dump, and after damage every record has its own position',
+  async (seed) => {
+    const random = new Prng(seed);
+    let program: StreamsProgram;
+    const original = await folderWith(async (table) => {
+      program = new StreamsProgram(table, random, keysOf(40, 's'), true);
+      for (let i = 0; i < 1000; i++) {
+        program.call();
+        if (i === 600) await table.purge();
+        if (random.chance(0.1)) expect(await program.differences()).toEqual([]);
+      }
+      expect(await program.differences()).toEqual([]);
+    });
+    const readAll = (table) => orderOf(table).readAll();
+    const truth = await inFolder(original, readAll);
+    expect(withoutIds(truth)).toEqual(program.keptOrder);
+
+    const loaded = newPath();
+    await varveWithInput((await varve('table', 'dump', original)).stdout, 'table', 'load', loaded);
+    await inFolder(loaded, async (table) => {
+      // A handle that does not ask for the order must continue it too.
+      await table.streams('events').append([to('new', 'after the load')]);
+      expect(await readAll(table)).toEqual([...truth, expect.objectContaining({ position: program.order.length + 1 })]);
+    });
+
+    for (const [kind, damage] of Object.entries(DAMAGES)) {
+      const folder = newPath();
+      cpSync(original, folder, { recursive: true });
+      if (random.chance(0.6)) flipSnapshots(folder);
+      const path = random.pick(segmentsOf(folder));
+      damage(path, random.below(statSync(path).size));
+      const { code, content, hasLostKeys } = await salvageWith(readAll, folder);
+      if (code === 0) expect(content, kind).toEqual(truth);
+      const isWrong = ({ position, value, orderId }) => {
+        const { stream, number } = program.order[position - 1];
+        return value !== stream.values[number - 1] || (orderId === truth[0].orderId) === hasLostKeys;
+      };
+      expect(content.filter(isWrong), kind).toEqual([]);
+      rmSync(folder, { recursive: true });
+    }
+  },
+);
