@@ -120,7 +120,7 @@ export class TableMachine extends TableState {
   /** Connects this machine to its runner. It must be called in the same turn of the event loop that starts the machine. */
   attach(running: RunningMachine<TableState>): void {
     this.#running = running;
-    this.#values = new ValueReader(running.committed, this.#host.environment);
+    this.#values = new ValueReader(running.committed, this.#host);
     this.#gate = new FeatureGate(running, this.#host);
     this.#reclaimer = new ValueReclaimer(running, this.#values, this.#gate, this.#host);
     this.#purger = new Purger(this.#host, {
