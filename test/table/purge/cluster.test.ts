@@ -192,7 +192,7 @@ test('a large batch that is being staged is committed whole', () =>
     expect((await table.getMany(large.map(({ key }) => key))).every((value, i) => value === large[i].value)).toBe(true);
   }));
 
-test.each(seedsOf(process.env['PURGE_SEEDS'] ?? sized(4, 60)))(
+test.each(seedsOf(sized(4, 60)))(
   'a power cut of all nodes at any step loses no key, and the purge ends: seed %i',
   (seed) =>
     simulate(
