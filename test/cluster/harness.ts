@@ -279,7 +279,16 @@ export class TestCluster {
   async leader(topic = 'events', partition = 0): Promise<number> {
     let leader = 0;
     await until(`${topic}-${partition} has a leader`, () => {
-      leader = this.nodes.find((node) => node.replica(topic, partition).mayRead)?.options.nodeId ?? 0;
+      // A node may not have heard of a new topic yet.
+      const leads = (node: Node): boolean => {
+        try {
+          return node.replica(topic, partition).mayRead;
+        } catch (error) {
+          if (['NOT_LEADER', 'UNKNOWN_TOPIC'].includes(error.code)) return false;
+          throw error;
+        }
+      };
+      leader = this.nodes.find(leads)?.options.nodeId ?? 0;
       return leader !== 0;
     });
     await this.#knowsAcls();
