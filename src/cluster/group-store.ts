@@ -44,11 +44,11 @@ export interface GroupStore {
   /** Commits offsets, creating the group if necessary. @throws VarveError GROUP_IN_USE while it has members */
   commit(group: string, offsets: readonly GroupOffset[]): Promise<void>;
   /** Like `commit` above, but dropped if the client `origin` has given up: see concurrency/change-origin.ts. @internal */
-  commit(group: string, offsets: readonly GroupOffset[], origin?: Origin): Promise<void>;
+  commit(group: string, offsets: readonly GroupOffset[], origin: Origin): Promise<void>;
   /** Deletes a group, if it exists. @throws VarveError GROUP_IN_USE while it has members */
   delete(group: string): Promise<void>;
   /** Like `delete` above, but dropped if the client `origin` has given up: see concurrency/change-origin.ts. @internal */
-  delete(group: string, origin?: Origin): Promise<void>;
+  delete(group: string, origin: Origin): Promise<void>;
   /** The groups whose lag this node reports. Each group should be reported by one node. */
   led(): Iterable<readonly [group: string, offsets: readonly GroupOffset[]]>;
 }

@@ -1,12 +1,7 @@
 /**
- * Identifies the client behind an administrative change. A request can be delayed for a long time: in the socket of a frozen node, or in
- * the retries of a node that is cut off. Meanwhile its caller times out, repeats the request on another node, and makes further changes.
- * Two rules keep the delayed request from undoing those:
- *
- *   1. A node proposes a change to a log only while the client is connected. It checks the connection as its last step, after the log's
- *      leader has answered a read, and again before each retry. This rule needs no clock, and works for every protocol.
- *   2. Varve's own clients, and a node that retries, send a `ChangeId`. The replicated state can then recognize stale attempts that a node
- *      has already sent on, and does not apply them: see machine/caller-table.ts.
+ * The client behind a request. A request can be delayed for a long time: in the socket of a frozen node, or in the retries of a node that
+ * is cut off. Meanwhile its caller times out, repeats the request on another node, and makes further changes. docs/internals/stalls.md
+ * lists the races that follow from that, and the mechanism that closes each.
  */
 import { VarveError } from '../errors/errors.js';
 import { type Environment, turn } from '../system/environment.js';
@@ -29,12 +24,27 @@ export type ChangeId = readonly [
   failed: readonly number[],
 ];
 
-/** The client that has sent a request. A listener's connection object can serve as one. */
+/**
+ * What becomes of a request whose client has left. Each protocol's table of requests names one kind for each request.
+ *
+ * - 'adds': the request only reads or adds, or the replicated state refuses a stale one by its epoch. It is carried out.
+ * - 'undoes': the request can undo a later change, as a deletion can, and also the addition of a user, a rule or a policy. It is dropped.
+ * - 'ordered': the request only adds, but its order is promised. It is dropped if this node has held it up, since its client may then have
+ *   sent newer ones through another node.
+ */
+export type RequestKind = 'adds' | 'undoes' | 'ordered';
+
+/** The context of a request: the client whose leaving ends the request. Every change takes one. */
 export interface Origin {
   /** Whether the client is known to have closed its connection. A process that was frozen knows that only after `whenSocketsRead`. */
   readonly isAbandoned: boolean;
+  /** False while the client's leaving does not count, since the request has not waited long enough for any time-out. Default true. */
+  readonly isHeldUp?: boolean;
   readonly changeId?: ChangeId | undefined;
 }
+
+/** The origin of work that no client's leaving ends: the node's own, a call in this process, or a request that only adds. */
+export const NO_CLIENT: Origin = Object.freeze({ isAbandoned: false, isHeldUp: false });
 
 /**
  * Lets the event loop poll the sockets twice, so that a connection that its client has closed is noticed. A process that wakes from a
@@ -46,15 +56,15 @@ export async function whenSocketsRead(environment: Environment): Promise<void> {
 }
 
 /** Resolves if the client is still connected. @throws VarveError CHANGE_FAILED, which no caller retries */
-export async function requireAwaited(environment: Environment, origin: Origin | undefined): Promise<void> {
-  if (origin === undefined) return;
+export async function requireAwaited(environment: Environment, origin: Origin): Promise<void> {
+  if (origin === NO_CLIENT) return;
   await whenSocketsRead(environment);
   refuseIfAbandoned(origin);
 }
 
 /** Like `requireAwaited`, without polling the sockets first. It stops a retry loop whose attempts all fail before they reach that check. */
-export function refuseIfAbandoned(origin: Origin | undefined): void {
-  if (origin?.isAbandoned) throw new VarveError('CHANGE_FAILED', 'the change was dropped, since its client has gone');
+export function refuseIfAbandoned(origin: Origin): void {
+  if (origin.isAbandoned) throw new VarveError('CHANGE_FAILED', 'the change was dropped, since its client has gone');
 }
 
 /** Whether the peer has closed a socket. A paused one emits 'end' only after its buffered bytes, and no public field tells of it before. */
@@ -65,23 +75,22 @@ export function hasEnded(socket: { readonly destroyed: boolean }): boolean {
 }
 
 /**
- * Refuses a request for a topic or queue that was deleted and created again while this node caught up. The node cannot tell which of the
- * two its client meant.
- * @param atArrival the id that the name had in this node's view when the request arrived
- * @throws VarveError CHANGE_FAILED
+ * The precondition "only if the id is still this one", for a request that names its target. Call it when the request arrives, and call the
+ * result once this node has caught up. If the target was replaced in between, the node cannot tell which of the two its client meant. The
+ * command that follows carries the id, so the replicated state spares a later successor too.
+ * @param idOf the id that the name has in this node's view
+ * @param atArrival undefined if the node does not know the target, and then any target is accepted
+ * @returns a function that throws VarveError CHANGE_FAILED if the name has another id
  */
-export function refuseSuccessor<Id>(
-  type: 'topic' | 'queue',
-  name: string,
-  atArrival: Id | undefined,
-  now: Id | undefined,
-): void {
-  if (atArrival === undefined || now === undefined || atArrival === now) return;
-  const what = `${type} ${JSON.stringify(name)} was deleted and created again while this node was behind`;
-  throw new VarveError(
-    'CHANGE_FAILED',
-    `${what}, and nothing was changed. Repeat the request if it is meant for the new ${type}`,
-  );
+export function pinId<Id>(what: string, idOf: () => Id | undefined, atArrival = idOf()): () => void {
+  return () => {
+    if (atArrival === undefined || (idOf() ?? atArrival) === atArrival) return;
+    const advice = 'Repeat the request if it is meant for the new one';
+    throw new VarveError(
+      'CHANGE_FAILED',
+      `${what} was created again while this node was behind, and nothing was changed. ${advice}`,
+    );
+  };
 }
 
 /**

@@ -1,4 +1,5 @@
 /** Applies a plan to a running cluster. A broker's code is loaded only if the plan needs it. */
+import { NO_CLIENT } from '../concurrency/change-origin.js';
 import { DEFAULT_VHOST } from '../exchange/routing/names.js';
 import { whenLeadersKnown } from '../topic-access/view-waits.js';
 import type { Node } from '../cluster/node/node.js';
@@ -81,6 +82,7 @@ function isPlain({ durable, autoDelete, arguments: args }: PlannedQueue): boolea
  * @param listeners the names of the cluster's listeners
  * @param onRefused called for each item that cannot be applied, after which the rest are still applied. Default: the first refusal is
  * thrown
+ * @param origin the client whose leaving ends the changes of users, rules and policies
  * @throws VarveError INVALID_CONFIG with the place of the declaration; TIMEOUT
  */
 export async function applyDeclarations(
@@ -90,6 +92,7 @@ export async function applyDeclarations(
   onRefused: (error: VarveError) => void = (error) => {
     throw error;
   },
+  origin = NO_CLIENT,
 ): Promise<void> {
   checkListeners(plan, listeners);
   const apply: ApplyEach = async (items, action) => {
@@ -105,7 +108,7 @@ export async function applyDeclarations(
   };
   for (const type of ACCESS_ORDER) {
     const changes = plan.access.filter(({ change }) => change.type === type);
-    await apply(changes, ({ change }) => node.access.change([change]));
+    await apply(changes, ({ change }) => node.access.change([change], { origin }));
   }
   if (plan.topics.length > 0) {
     const defaults = listeners.includes('kafka')

@@ -1,9 +1,9 @@
 /** AMQP's exchange and queue methods: declare, delete, bind, unbind and purge. Checks run in RabbitMQ's order. */
+import { UNGUARDED } from '../queue/contract/connections.js';
 import type { Origin } from '../concurrency/change-origin.js';
 import { FEATURES, supports } from '../conventions/features.js';
 import { addDeclarer, declarerFor, withDeclarer } from '../queue/declarers.js';
 import type { Queue, QueueSettings } from '../queue/main.js';
-import type { RequestGuard } from '../queue/contract/connections.js';
 import { requireRights } from '../queue/contract/rights.js';
 import { AmqpError, notFound } from './format/errors.js';
 import { encodeTable, Field, type Table } from './format/field-table.js';
@@ -61,11 +61,7 @@ export function excessOf(args: Table): string | undefined {
   return `the arguments are too large: at most ${fields} fields and ${bytes} bytes are allowed`;
 }
 
-export async function declareExchange(
-  host: VirtualHost,
-  request: ExchangeRequest,
-  origin = host.origin,
-): Promise<void> {
+export async function declareExchange(host: VirtualHost, request: ExchangeRequest): Promise<void> {
   const { type, durable, autoDelete, internal, arguments: args } = request;
   const name = notDefault(withoutLineBreaks(request.exchange));
   if (request.passive) {
@@ -89,7 +85,7 @@ export async function declareExchange(
   let current: ExchangeDefinition | undefined = host.findExchange(name);
   if (current === undefined) checkNewExchange(host, definition);
   if (type === DELAYED_TYPE) await host.router.prepareDelays(host.name);
-  current ??= await host.router.exchanges.declare(definition, { origin });
+  current ??= await host.router.exchanges.declare(definition);
   const where = host.describe('exchange', name);
   assertSame('type', type, current.type, where);
   assertSame('durable', durable, current.durable, where);
@@ -136,7 +132,7 @@ function checkUpgraded({ router }: VirtualHost, what: string): void {
 export async function deleteExchange(
   host: VirtualHost,
   request: { readonly exchange: string; readonly ifUnused: boolean },
-  origin = host.origin,
+  origin: Origin,
 ): Promise<void> {
   const name = notDefault(withoutLineBreaks(request.exchange));
   const where = host.describe('exchange', name);
@@ -144,38 +140,29 @@ export async function deleteExchange(
     throw new AmqpError('ACCESS_REFUSED', `deletion of system ${where} not allowed`);
   host.authorize('configure', 'exchange', name);
   const exchange = host.findExchange(name);
-  if (
-    exchange !== undefined &&
-    !(await host.router.exchanges.delete(exchange, request.ifUnused, removalGuard(host, origin)))
-  ) {
+  if (exchange !== undefined && !(await host.router.exchanges.delete(exchange, request.ifUnused, origin))) {
     throw new AmqpError('PRECONDITION_FAILED', `${where} in use`);
   }
 }
 
-export async function bind(host: VirtualHost, request: BindingRequest, origin = host.origin): Promise<void> {
+export async function bind(host: VirtualHost, request: BindingRequest): Promise<void> {
   const names = authorizeBinding(host, request);
   const source = host.exchange(names.source);
   const destination = request.kind === 'queue' ? host.queue(names.destination) : host.exchange(names.destination);
   if (matcherTypeOf(source) === 'headers') headersMode(request.arguments);
   if (matcherTypeOf(source) === 'x-consistent-hash') checkWeight(request.routingKey);
   if ('id' in destination) requireRights(host, rightsOnTopic('produce', destination));
-  if (await host.router.exchanges.bind({ ...request, source, destination }, { origin })) return;
+  if (await host.router.exchanges.bind({ ...request, source, destination }, UNGUARDED)) return;
   host.exchange(names.source);
   throw notFound(request.kind, host.name, names.destination);
 }
 
-export async function unbind(host: VirtualHost, request: BindingRequest, origin = host.origin): Promise<void> {
+export async function unbind(host: VirtualHost, request: BindingRequest, origin: Origin): Promise<void> {
   const names = authorizeBinding(host, request);
   const source = host.findExchange(names.source);
   const destination =
     request.kind === 'queue' ? host.findQueue(names.destination) : host.findExchange(names.destination);
-  if (source && destination)
-    await host.router.exchanges.unbind({ ...request, source, destination }, removalGuard(host, origin));
-}
-
-/** Returns a guard that keeps a delayed removal from removing an exchange or binding that was created again in the meantime. */
-function removalGuard({ engine }: VirtualHost, origin: Origin | undefined): RequestGuard {
-  return { origin, version: engine.topology.version };
+  if (source && destination) await host.router.exchanges.unbind({ ...request, source, destination }, { origin });
 }
 
 function authorizeBinding(host: VirtualHost, request: BindingRequest): { source: string; destination: string } {
@@ -272,7 +259,7 @@ export async function deleteQueue(
   host: VirtualHost,
   given: string,
   request: { readonly ifUnused: boolean; readonly ifEmpty: boolean },
-  origin = host.origin,
+  origin: Origin,
 ): Promise<number> {
   const name = withoutLineBreaks(given);
   host.authorize('configure', 'queue', name);
@@ -295,7 +282,7 @@ export async function deleteQueue(
   }
 }
 
-export async function purgeQueue(host: VirtualHost, name: string, origin = host.origin): Promise<number> {
+export async function purgeQueue(host: VirtualHost, name: string, origin: Origin): Promise<number> {
   host.authorize('read', 'queue', name);
   const queue = host.queue(name);
   if (isStream(queue))

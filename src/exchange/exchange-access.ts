@@ -1,7 +1,7 @@
 /** Gives the brokers of other protocols access to AMQP's exchanges and bindings, so that their clients can talk to AMQP clients. */
 import { type FullClientAccess, type Node, type Operation, type Resource, VarveError } from '../main.js';
 import type { Message, PropertyValue, Queue, QueueEngine, QueueSettings, TopologyEntry } from '../queue/main.js';
-import type { RequestGuard } from '../queue/contract/connections.js';
+import { type RequestGuard, UNGUARDED } from '../queue/contract/connections.js';
 import type { Requester } from '../queue/contract/rights.js';
 import { routerOf } from './open.js';
 import { keyOf, SHORT_STRING_BYTES_MAX, textOf } from './format/bytes.js';
@@ -148,7 +148,7 @@ export class ExchangeAccess {
   bind(queue: Queue, binding: QueueBinding): Promise<boolean>;
   /** @internal */
   bind(queue: Queue, binding: QueueBinding, guard: RequestGuard): Promise<boolean>;
-  async bind(queue: Queue, binding: QueueBinding, guard?: RequestGuard): Promise<boolean> {
+  async bind(queue: Queue, binding: QueueBinding, guard = UNGUARDED): Promise<boolean> {
     return this.#router.exchanges.bind(this.#definition(queue, binding), guard);
   }
 
@@ -156,7 +156,7 @@ export class ExchangeAccess {
   unbind(queue: Queue, binding: QueueBinding): Promise<void>;
   /** @internal */
   unbind(queue: Queue, binding: QueueBinding, guard: RequestGuard): Promise<void>;
-  async unbind(queue: Queue, binding: QueueBinding, guard?: RequestGuard): Promise<void> {
+  async unbind(queue: Queue, binding: QueueBinding, guard = UNGUARDED): Promise<void> {
     await this.#router.exchanges.unbind(this.#definition(queue, binding), guard);
   }
 

@@ -24,7 +24,6 @@ const PERMISSIONS = { admin: 'configure', produce: 'write', consume: 'read' } as
 export interface Caller {
   readonly environment: BrokerConnection['environment'];
   readonly access: Requester['access'] & Pick<BrokerConnection['access'], 'mayKnow' | 'hasTag'>;
-  readonly origin?: Requester['origin'];
 }
 
 export class VirtualHost implements Requester {
@@ -54,10 +53,6 @@ export class VirtualHost implements Requester {
     this.owners = owners;
     this.#transport = transport;
     owners.open.add(this.owner.id);
-  }
-
-  get origin(): Requester['origin'] {
-    return this.#transport.origin;
   }
 
   get access(): Caller['access'] {

@@ -1,9 +1,8 @@
 /**
  * The order in which a request is handled. Whatever is mounted after `authenticated` cannot be reached without a login, has its body
- * in `c.var.body`, and is logged if it changes something. It must still check the caller's rights, and pass `caller.origin` to each
- * change.
+ * in `c.var.body`, and is logged if it changes something. It must still check the caller's rights, begin with `callOf`, and pass
+ * `caller.origin` to each change.
  */
-import { hasEnded, requireAwaited } from '../concurrency/change-origin.js';
 import type { Socket } from 'node:net';
 import { Hono, type MiddlewareHandler } from 'hono';
 import { NodeMetrics } from '../metrics/node-metrics.js';
@@ -57,7 +56,6 @@ export function createApp(parts: AppParts): Hono<HttpEnv> {
 
   app.use(authenticated(parts, bodies));
   app.use(boundedResponses(data.node.environment, parts.maxTotalBytes));
-  app.use(awaited(data));
   app.use(audited(data));
   app.route('/', apiRoutes(data));
   app.route('/', managementRoutes(data));
@@ -95,21 +93,6 @@ function authenticated({ logins, onAuthenticated }: AppParts, bodies: Bodies): M
       c.set('body', body);
       return next();
     });
-  };
-}
-
-/** Middleware that drops any request but a GET or a HEAD if its client has already left, for example while this process was frozen. */
-function awaited({ node }: ClusterData): MiddlewareHandler<HttpEnv> {
-  return async (c, next) => {
-    if (c.req.method === 'GET' || c.req.method === 'HEAD') return next();
-    const { socket } = c.env.incoming;
-    c.var.caller.origin = {
-      get isAbandoned(): boolean {
-        return hasEnded(socket);
-      },
-    };
-    await requireAwaited(node.environment, c.var.caller.origin);
-    return next();
   };
 }
 

@@ -53,6 +53,10 @@ export async function listenHttp(node: Node, options: HttpOptions = {}): Promise
   // Do not replace the global Request and Response of the program that embeds the node.
   server.on('request', oneAtATime(getRequestListener(app.fetch, { overrideGlobalObjects: false })));
   server.timeout = SILENCE_MS;
+  // Node.js would otherwise destroy the request of a client that half-closes after sending it, as `nc -N` does, with its unread body.
+  Object.assign(server, { httpAllowHalfOpen: true }).on('secureConnection', (socket: Socket) => {
+    socket.allowHalfOpen = true;
+  });
 
   let closed: Promise<void> | undefined;
   const close = (): Promise<void> =>

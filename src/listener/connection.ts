@@ -5,6 +5,7 @@
  * their limit, while a frame waits for memory or for its quota, or after the connection has used its slice of the event loop.
  */
 import type { X509Certificate } from 'node:crypto';
+import { readPastReset } from './reset-socket.js';
 import {
   type Address,
   type FullClientAccess,
@@ -15,7 +16,7 @@ import {
   VarveError,
   type WorkCounters,
 } from '../main.js';
-import { hasEnded, requireAwaited } from '../concurrency/change-origin.js';
+import { hasEnded, NO_CLIENT, type Origin, type RequestKind, whenSocketsRead } from '../concurrency/change-origin.js';
 import type { SaslExchange } from './authenticator.js';
 import type { Budget } from './budget.js';
 import { ClientLogin, type LoginHost } from './client-login.js';
@@ -25,7 +26,7 @@ import { type FramedBody, Output } from './output.js';
 import { PartialFrame, SMALL_FRAME_BYTES } from './partial-frame.js';
 import { ReadAhead } from './read-ahead.js';
 import { type Account, MAX_REQUEST_BYTES, RequestBudget } from './request-budget.js';
-import { type FreezeWatch, RequestOrigin } from './request-origin.js';
+import { type FreezeWatch, HeldUpOrigin } from './request-origin.js';
 import type { Resources } from './resources.js';
 import { isHttpRequest, type WebSocketProtocol, WebSocketTunnel } from './websocket.js';
 
@@ -81,6 +82,8 @@ export interface Protocol {
   readonly signsFrames?: boolean;
   /** The handler refuses requests after `loginMsLeft` itself, so a busy connection gets time to renew its token. @internal */
   readonly renewsLate?: boolean;
+  /** Clients may send any request and close without waiting, so one counts as given up only if the node has held it up. @internal */
+  readonly clientsLeaveEarly?: boolean;
   /** ALPN protocol names, for TLS clients that ask. */
   readonly alpn?: readonly string[];
   /** A connection without traffic or unanswered frames is closed after this time; 0: never. */
@@ -179,6 +182,8 @@ export class BrokerConnection {
   /** When the partial frame began, or reading was resumed. */
   #frameAt = 0;
   #hasClientEnded = false;
+  /** Set once a write has shown that the client has closed its socket. It resolves when the connection closes. */
+  #reset: Promise<void> | undefined;
   #closed = false;
 
   /** @param acceptedAt when the TCP connection was accepted, by the monotonic clock, plus its wait for a handshake @internal */
@@ -210,6 +215,7 @@ export class BrokerConnection {
     socket.once('end', () => this.#onEnd());
     // Errors are handled by the 'close' event that follows.
     socket.on('error', () => {});
+    readPastReset(socket, () => this.#onReset());
     socket.once('close', () => {
       this.close();
       this.#output.discard();
@@ -258,27 +264,26 @@ export class BrokerConnection {
     return this.#closed;
   }
 
-  /**
-   * Whether either side has ended the connection, even if frames that came before the end are still being handled. This makes a connection
-   * the `Origin` of its client's changes. A node that wakes from a freeze reads a request before it sees that the socket has closed, so
-   * call `requireAwaited` before a change. @internal
-   */
+  /** Whether either side has ended the connection, even if frames that came before the end are still being handled. @internal */
   get isAbandoned(): boolean {
-    return this.#closed || this.#hasClientEnded || hasEnded(this.#socket);
+    return this.#closed || this.#hasClientEnded || this.#reset !== undefined || hasEnded(this.#socket);
   }
 
   /**
-   * Resolves if the client is still connected. It first lets the event loop read the socket, whose closing a frozen process has not seen
-   * yet.
-   * @throws VarveError CHANGE_FAILED @internal
+   * The origin of a request that arrives now. This is the listeners' one rule for a request whose client has left: see `RequestKind`.
+   * @param client for a protocol whose clients can give up a single request, and keep the connection
+   * @internal
    */
-  requireAwaited(): Promise<void> {
-    return requireAwaited(this.environment, this);
+  originOf(kind: RequestKind, client: Origin = this): Origin {
+    if (kind === 'adds') return NO_CLIENT;
+    const mayLeaveEarly = kind === 'ordered' || this.#host.protocol.clientsLeaveEarly === true;
+    return mayLeaveEarly ? new HeldUpOrigin(client, this.environment, this.#host.freezes) : client;
   }
 
-  /** The origin of a request that arrives now, for a protocol whose clients may send and close without waiting. @internal */
-  originOfRequest(): RequestOrigin {
-    return new RequestOrigin(this, this.environment, this.#host.freezes);
+  /** Like `origin.isAbandoned`, but first lets the event loop read the socket, whose closing a frozen process has not seen yet. @internal */
+  async hasGivenUp(origin: Origin): Promise<boolean> {
+    if (origin.isHeldUp ?? true) await whenSocketsRead(this.environment);
+    return origin.isAbandoned;
   }
 
   /** Whether the connection has room for more output. Check it before building a large response or pushing a message. */
@@ -293,12 +298,15 @@ export class BrokerConnection {
 
   /** Whether the connection is `writable`, and the client's quota allows another message. */
   get mayDeliver(): boolean {
-    return this.#output.writable && this.quota.waitMs('consume') === 0;
+    return this.#output.writable && this.quota.waitMs('consume') === 0 && (this.#reset === undefined || this.#closed);
   }
 
   /** Resolves when `mayDeliver` is true, or the socket closes. */
   async whenMayDeliver(): Promise<void> {
-    while (!this.mayDeliver) await (this.writable ? this.quota.whenDue('consume') : this.whenWritable());
+    while (!this.mayDeliver) {
+      await (this.writable ? this.quota.whenDue('consume') : this.whenWritable());
+      await this.#reset;
+    }
   }
 
   /** Whether a quota has stopped reading from the socket. Heartbeats must not count as missed meanwhile. */
@@ -454,6 +462,7 @@ export class BrokerConnection {
     this.#partial?.settle();
     this.#partial = undefined;
     if (reason !== undefined) this.#host.onError(this, reason);
+    if (this.#reset !== undefined) this.#socket.destroy();
     if (!this.#socket.destroyed) {
       // Closing a socket with unread bytes resets it, and the client may then miss the last response.
       this.#socket.resume();
@@ -531,6 +540,8 @@ export class BrokerConnection {
       this.close();
     } else if (this.#hasClientEnded && this.#dueReplies > 0 && Math.min(now - this.#readAt, unsentMs) > HALF_OPEN_MS) {
       this.close();
+    } else if (this.#reset !== undefined && now - this.#readAt > HALF_OPEN_MS) {
+      this.close();
     } else if (this.#seeksRenewal) this.#deliver();
   }
 
@@ -586,6 +597,14 @@ export class BrokerConnection {
     if (chunk === undefined) this.#ahead = undefined;
     else this.#append(chunk);
     return chunk !== undefined;
+  }
+
+  /** What the client sent before it closed is still served. It gets no further message, since nothing reaches it. */
+  #onReset(): void {
+    if (this.#closed) return void this.#socket.destroy();
+    this.#reset = new Promise((resolve) => this.#socket.once('close', () => resolve()));
+    this.#output.discard();
+    this.#deliver();
   }
 
   #onEnd(): void {

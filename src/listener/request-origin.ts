@@ -1,10 +1,10 @@
 /**
- * Distinguishes a client that has timed out from one that sends a request and disconnects at once, as AMQP and MQTT allow. Both are gone by
- * the time that the request is handled. A client can have timed out only if this node has delayed ("held up") its request. Such a client
- * may have made further changes on another node, so its request is dropped (concurrency/change-origin.ts). The other client's request is
- * served.
+ * Applies the rule of `RequestKind` (concurrency/change-origin.ts) to a listener's connection.
+ *
+ * A client that sends a request and disconnects at once, as AMQP and MQTT allow, looks like one that has timed out: both are gone by the
+ * time that the request is handled. But a client can have timed out only if this node has delayed ("held up") its request.
  */
-import { type Origin, whenSocketsRead } from '../concurrency/change-origin.js';
+import type { Origin } from '../concurrency/change-origin.js';
 import type { Environment } from '../main.js';
 
 /** A request that has waited longer than this in the node is held up. No client times out sooner, so none has given up before. */
@@ -39,7 +39,8 @@ export class FreezeWatch {
   }
 }
 
-export class RequestOrigin implements Origin {
+/** The origin of a request that is dropped only if this node has held it up, and its client has left. */
+export class HeldUpOrigin implements Origin {
   readonly #connection: Origin;
   readonly #environment: Environment;
   readonly #heldUpAt: number;
@@ -56,11 +57,5 @@ export class RequestOrigin implements Origin {
 
   get isAbandoned(): boolean {
     return this.#connection.isAbandoned && this.isHeldUp;
-  }
-
-  /** Like `isAbandoned`, but first lets the event loop read the socket, whose closing a frozen process has not seen yet. */
-  async hasGivenUp(): Promise<boolean> {
-    if (this.isHeldUp) await whenSocketsRead(this.#environment);
-    return this.isAbandoned;
   }
 }

@@ -2,14 +2,14 @@
  * Serves `varve queue` requests on any node that runs the queue engine, over a channel open to administrators. They need no right on a
  * queue, but a deny rule stops them.
  */
-import { type Origin, refuseSuccessor } from '../concurrency/change-origin.js';
+import { NO_CLIENT, type Origin, pinId } from '../concurrency/change-origin.js';
 import { isDeepStrictEqual } from 'node:util';
 import { type FullClientAccess, type Node, type Operation, Pacer, type Resource, VarveError } from '../main.js';
 import { DECLARABLE_NAME, isBrokersOwn, placeOf } from '../access/queue-names.js';
 import { check, checkFields, integer, invalid } from '../errors/arguments.js';
 import { firstBySize, NAME } from './contract/arguments.js';
 import { type Requester, requireRights, RIGHT_TO_READ_INTERNAL } from './contract/rights.js';
-import type { Message, Queue, QueuedMessage, QueueSettings, QueueStats } from './contract/types.js';
+import type { Message, Queue, QueuedMessage, QueueSettings, QueueStats, Topology } from './contract/types.js';
 import { withDeclarer } from './declarers.js';
 import type { Engine } from './engine.js';
 import { Redrive } from './redrive.js';
@@ -75,20 +75,21 @@ export interface AdminRequests {
   redrive(name: string, to: string | null, limit: number): Promise<number>;
 }
 
-type Denials = Pick<FullClientAccess, 'isDenied' | 'denied' | 'changed'> & { readonly origin?: Origin };
+type Denials = Pick<FullClientAccess, 'isDenied' | 'denied' | 'changed'> & { readonly origin: Origin };
 
-const NO_DENIALS: Denials = { isDenied: () => false, denied: () => {} };
+const NO_DENIALS: Denials = { isDenied: () => false, denied: () => {}, origin: NO_CLIENT };
 
 export function serveAdministration(node: Node, engine: Engine): void {
   const pacer = new Pacer(node.environment);
-  const handler = async (request: unknown, _from: number, client = NO_DENIALS): Promise<unknown> => {
+  const handler = async (request: unknown, _from: number, given?: Omit<Denials, 'origin'>): Promise<unknown> => {
+    const client = { ...NO_DENIALS, ...given };
     const [name, ...args] = Array.isArray(request) ? request : [];
     if (!['node', 'list', 'describe', 'peek', 'purge', 'create', 'delete', 'publish', 'redrive'].includes(name))
       throw invalid('request', name, 'a known one');
     const [queue] = args;
-    const atArrival = engine.topology.queue(queue)?.id;
+    const requireSame = pinQueue(engine.topology, queue);
     await engine.topology.whenCurrent({}, CURRENT_MS);
-    if (DESTRUCTIVE.includes(name)) refuseSuccessor('queue', queue, atArrival, engine.topology.queue(queue)?.id);
+    if (DESTRUCTIVE.includes(name)) requireSame();
     const requests = new Administration(node, engine, pacer, client);
     return (requests[name as keyof AdminRequests] as (...args: unknown[]) => unknown)(...args);
   };
@@ -97,7 +98,7 @@ export function serveAdministration(node: Node, engine: Engine): void {
 
 class Administration implements AdminRequests, Requester {
   readonly access: Requester['access'];
-  readonly origin: Origin | undefined;
+  readonly origin: Origin;
   readonly #nodeId: number;
   readonly #engine: Engine;
   readonly #pacer: Pacer;
@@ -270,10 +271,15 @@ class Administration implements AdminRequests, Requester {
   }
 }
 
+/** `pinId` for the queue with this name. */
+export function pinQueue(topology: Topology, name: string): () => void {
+  return pinId(`queue ${JSON.stringify(name)}`, () => topology.queue(name)?.id);
+}
+
 /** @returns false if the queue already existed @throws VarveError INVALID_ARGUMENT, also if it exists with other settings */
 export async function createQueue(
   engine: Engine,
-  { access, origin }: Requester,
+  { access, origin }: Requester & { readonly origin: Origin },
   name: string,
   given: NewQueue,
   declarer?: string,
@@ -306,7 +312,7 @@ export async function publishTo(
   engine: Engine,
   queue: Queue,
   { headers, ...message }: NewMessage,
-  origin?: Origin,
+  origin: Origin,
 ): Promise<void> {
   if (engine.blocked !== undefined) throw engine.blockedError();
   if (await engine.publishChange(queue, { ...message, properties: headers }, origin)) return;

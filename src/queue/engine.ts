@@ -1,5 +1,5 @@
 /** The queue engine on one node: turns the public calls into commands of shards. */
-import type { Origin } from '../concurrency/change-origin.js';
+import { NO_CLIENT, type Origin } from '../concurrency/change-origin.js';
 import { supports } from '../conventions/features.js';
 import { type AbortOptions, type Node, VarveError } from '../main.js';
 import { BOOLEAN, check, checkFields, FUNCTION, integer, invalid, isObject, oneOf } from '../errors/arguments.js';
@@ -143,7 +143,12 @@ export class Engine implements FullQueueEngine {
     });
   }
 
-  async declare(name: string, settings: QueueSettings = {}, owner?: QueueOwner, origin?: Origin): Promise<Declaration> {
+  async declare(
+    name: string,
+    settings: QueueSettings = {},
+    owner?: QueueOwner,
+    origin = NO_CLIENT,
+  ): Promise<Declaration> {
     checkDeclaration(name, settings);
     if (owner !== undefined && !(owner instanceof Owner && owner.isOpen))
       throw invalid('owner', owner, 'an open owner');
@@ -167,25 +172,25 @@ export class Engine implements FullQueueEngine {
   }
 
   /** @param origin the client, whose change is dropped once it has gone, here and below: see concurrency/change-origin.ts */
-  async delete(queue: Queue, { ifUnused = false, ifEmpty = false } = {}, origin?: Origin): Promise<number> {
+  async delete(queue: Queue, { ifUnused = false, ifEmpty = false } = {}, origin = NO_CLIENT): Promise<number> {
     const shard = this.shards.of(queue);
-    if (origin !== undefined) await shard.handle.confirm(origin);
-    const answer = await shard.session.submit<'delete'>(['delete', queue.id, ifUnused, ifEmpty], undefined, origin);
+    if (origin !== NO_CLIENT) await shard.handle.confirm(origin);
+    const answer = await shard.session.submitChange<'delete'>(['delete', queue.id, ifUnused, ifEmpty], origin);
     const { ready, notice } = accepted(queue, answer);
     await this.topology.complete([shard.index, notice]);
     return ready;
   }
 
-  async purge(queue: Queue, origin?: Origin): Promise<number> {
+  async purge(queue: Queue, origin = NO_CLIENT): Promise<number> {
     const shard = this.shards.of(queue);
-    if (origin !== undefined) await shard.handle.confirm(origin);
-    if (origin?.changeId === undefined)
+    if (origin !== NO_CLIENT) await shard.handle.confirm(origin);
+    if (origin.changeId === undefined)
       return accepted(queue, await shard.session.submitIfNeeded<'purge'>(['purge', queue.id], origin));
-    return accepted(queue, await shard.session.submit<'purge'>(['purge', queue.id], undefined, origin));
+    return accepted(queue, await shard.session.submitChange<'purge'>(['purge', queue.id], origin));
   }
 
   /** Like `publish`, for an administrator's message, which is ordered with that administrator's other changes of the queue. */
-  async publishChange(queue: Queue, message: Message, origin: Origin | undefined): Promise<boolean> {
+  async publishChange(queue: Queue, message: Message, origin: Origin): Promise<boolean> {
     await this.shards.of(queue).handle.confirm(origin);
     return this.#publishToAll([queue], message, origin);
   }
@@ -198,7 +203,7 @@ export class Engine implements FullQueueEngine {
   }
 
   async touch(queue: Queue): Promise<QueueStats> {
-    return accepted(queue, await this.shards.of(queue).session.submitIfNeeded<'touch'>(['touch', queue.id]));
+    return accepted(queue, await this.shards.of(queue).session.submitIfNeeded<'touch'>(['touch', queue.id], NO_CLIENT));
   }
 
   owner(connection?: OwnerConnection): QueueOwner {
@@ -217,9 +222,9 @@ export class Engine implements FullQueueEngine {
   /** Not async: each further promise would live as long as the message is in flight. */
   publish(queues: readonly Queue[], message: Message, options?: PublishOptions): Promise<boolean> {
     try {
-      if (options?.skipDeleted === true) return this.#publish(queues, message, false) as Promise<boolean>;
+      if (options?.skipDeleted === true) return this.#publish(queues, message, false, NO_CLIENT) as Promise<boolean>;
       if (isObject(options)) checkFields('publish options', options, { skipDeleted: BOOLEAN });
-      return this.#publishToAll(queues, message);
+      return this.#publishToAll(queues, message, NO_CLIENT);
     } catch (error) {
       return Promise.reject(error);
     }
@@ -450,7 +455,7 @@ export class Engine implements FullQueueEngine {
    * Publishes, and fails if a queue has been deleted. Until all nodes are upgraded, the shards do not report that. They are then asked
    * afterwards, if this node's topology is stale or lacks one of the queues.
    */
-  #publishToAll(queues: readonly Queue[], message: Message, origin?: Origin): Promise<boolean> {
+  #publishToAll(queues: readonly Queue[], message: Message, origin: Origin): Promise<boolean> {
     const isReported = supports(this.#node.cluster.view.featureLevel, 'queue-workers');
     const published = this.#publish(queues, message, isReported, origin);
     const targets = [...queues];
@@ -482,7 +487,7 @@ export class Engine implements FullQueueEngine {
     queues: readonly Queue[],
     message: Message,
     needsQueues: boolean,
-    origin?: Origin,
+    origin: Origin,
   ): Promise<AnswerOf<'publish'>> {
     checkMessage(message);
     if (this.#isFull) {
@@ -503,7 +508,7 @@ export class Engine implements FullQueueEngine {
     }
     const targets = this.shards.group(queues);
     const encoded = encode(message, this.#limits);
-    const answers = targets.map(([shard, ids]) => this.#store(shard, ids, encoded, needsQueues));
+    const answers = targets.map(([shard, ids]) => this.#store(shard, ids, encoded, needsQueues, origin));
     if (answers.length === 1) return answers[0]!;
     const answer = Promise.all(answers).then((all) =>
       all.includes('UNKNOWN_QUEUE') ? 'UNKNOWN_QUEUE' : all.every(Boolean),
@@ -545,13 +550,13 @@ export class Engine implements FullQueueEngine {
     ids: number[],
     encoded: Encoded,
     needsQueues: boolean,
-    origin?: Origin,
+    origin: Origin,
   ): Promise<AnswerOf<'publish'>> {
     const { envelope } = encoded;
-    const answer = session.submit<'publish'>(
+    const answer = session.submitChange<'publish'>(
       needsQueues ? ['publish', ids, envelope, true] : ['publish', ids, envelope],
-      session.sendChunks(encoded),
       origin,
+      session.sendChunks(encoded),
     );
     return this.#confirm(encoded.bytes.length + PUBLISH_BYTES + ids.length * COPY_BYTES, answer);
   }
@@ -587,7 +592,7 @@ export class Engine implements FullQueueEngine {
     const id = session.addReceiver({ queue, options, receive: (received) => (delivery = received), end: () => {} });
     try {
       let answer: Exclude<AnswerOf<'get'>, ShardErrorCode>;
-      do answer = accepted(queue, await session.submitIfNeeded<'get'>(['get', queue.id, id, place, holder]));
+      do answer = accepted(queue, await session.submitIfNeeded<'get'>(['get', queue.id, id, place, holder], NO_CLIENT));
       while (answer?.delivery === 0);
       if (answer === null) return undefined;
       await session.whenReceived(answer.delivery);

@@ -4,7 +4,7 @@
  *
  * Deliveries are pulled by number, so a leader change neither repeats nor skips one.
  */
-import type { Origin } from '../concurrency/change-origin.js';
+import { NO_CLIENT, type Origin } from '../concurrency/change-origin.js';
 import { invariant, type MachineHandle, type MachineSession, Pacer, type Timer, VarveError } from '../main.js';
 import { check } from '../errors/arguments.js';
 import { type Feature, FEATURES } from '../conventions/features.js';
@@ -272,7 +272,16 @@ export class ShardSession {
     return this.#unsent?.count ?? 0;
   }
 
-  submit<Name extends CommandName>(command: CommandOf<Name>, body?: Buffer, origin?: Origin): Promise<AnswerOf<Name>> {
+  submit<Name extends CommandName>(command: CommandOf<Name>, body?: Buffer): Promise<AnswerOf<Name>> {
+    return this.submitChange(command, NO_CLIENT, body);
+  }
+
+  /** Like `submit`, for a command that ends with its client. */
+  submitChange<Name extends CommandName>(
+    command: CommandOf<Name>,
+    origin: Origin,
+    body?: Buffer,
+  ): Promise<AnswerOf<Name>> {
     this.#unsent?.send();
     return this.#commands.submit(command as unknown as ShardCommand, body, origin) as Promise<AnswerOf<Name>>;
   }
@@ -280,14 +289,14 @@ export class ShardSession {
   /** As `submit`, but writes nothing if the leader finds that the command would change nothing. */
   submitIfNeeded<Name extends 'declare' | 'touch' | 'get' | 'purge'>(
     given: CommandOf<Name>,
-    origin?: Origin,
+    origin: Origin,
   ): Promise<AnswerOf<Name>> {
     const command = given as unknown as ShardCommand;
     const now = this.lifetime.environment.now() + CLOCK_MARGIN_MS;
     const state = this.#handle.local?.machine.state;
     const isWorthAsking = state === undefined ? command[0] !== 'get' : state.rehearse(command, now) !== null;
     if (!isWorthAsking || this.#unsent !== undefined || this.isEnded || this.renewal !== undefined)
-      return this.submit(given, undefined, origin);
+      return this.submitChange(given, origin);
     const ask = (): Promise<unknown> => this.#handle.ask(['rehearse', { command, now }]);
     return this.#commands.submitIfNeeded(command, ask, origin) as Promise<AnswerOf<Name>>;
   }

@@ -5,7 +5,7 @@
  * shard for each past shard count, and is looked for on the earlier ones first. That also fences them: they create no more queues
  * for a node that has yet to hear of the new number, so two shards never have the same name.
  */
-import type { Origin } from '../concurrency/change-origin.js';
+import { NO_CLIENT, type Origin } from '../concurrency/change-origin.js';
 import { type Feature, supports } from '../conventions/features.js';
 import { type MachineHandle, type Node, type TopicView, VarveError } from '../main.js';
 import { invalid } from '../errors/arguments.js';
@@ -143,17 +143,17 @@ export class Shards {
   }
 
   /** Declares a queue on its shard. @param known the topology's queue with the same name, if any */
-  async declare(queue: NewQueue, known: Queue | undefined, origin?: Origin): Promise<Declared> {
+  async declare(queue: NewQueue, known: Queue | undefined, origin: Origin): Promise<Declared> {
     const [name, settings, owner, adjustment] = queue;
     // This form of `declare` omits the shard count. If shards were added, it finds an existing queue but cannot create one.
     const withoutCount = ['declare', ...queue] as const;
     let declared =
-      known === undefined || origin !== undefined
+      known === undefined || origin !== NO_CLIENT
         ? null
-        : await this.of(known).session.submitIfNeeded<'declare'>(withoutCount);
+        : await this.of(known).session.submitIfNeeded<'declare'>(withoutCount, origin);
     // Only the first attempt carries the client's change id. A shard would take a second attempt with that id for a duplicate, and repeat
     // its first answer.
-    for (let identified = origin; declared === null; identified = undefined) {
+    for (let identified = origin; declared === null; identified = NO_CLIENT) {
       const count = this.all.length;
       const homes = this.#counts.map((each) => this.all[hashOf(name) % each]!);
       const home = homes.at(-1)!;
@@ -162,9 +162,9 @@ export class Shards {
       const holder = earlier.length === 0 ? undefined : earlier[(await Promise.all(answers)).indexOf(true)];
       const shard = holder ?? home;
       const needsCount = holder === undefined && homes.length > 1;
-      if (origin !== undefined) await shard.handle.confirm(origin);
+      if (origin !== NO_CLIENT) await shard.handle.confirm(origin);
       const command = needsCount ? (['declare', name, settings, owner, adjustment, count] as const) : withoutCount;
-      declared = await shard.session.submit<'declare'>(command, undefined, identified);
+      declared = await shard.session.submitChange<'declare'>(command, identified);
       // Null means that the located queue was deleted meanwhile or, if none was located, that this node's shard count is stale.
       if (declared === null && holder === undefined) await this.#catchUp(count);
     }

@@ -1,5 +1,5 @@
 /** A node's handle on one partition of the internal topic. Its commands are applied once, in call order. */
-import type { Origin } from '../concurrency/change-origin.js';
+import { NO_CLIENT, type Origin } from '../concurrency/change-origin.js';
 import { type MachineHandle, type MachineSession, type Node, VarveError } from '../main.js';
 import type { ShareAnswer, ShareCommand, ShareMachine, ShareQuestion, ShareRow } from './share-machine.js';
 
@@ -49,7 +49,7 @@ export class ShareShard {
   }
 
   /** @throws VarveError OVERLOADED if the state has no room for the command; otherwise the errors of a machine session */
-  async submit(command: ShareCommand, origin?: Origin): Promise<ShareAnswer> {
+  async submit(command: ShareCommand, origin: Origin): Promise<ShareAnswer> {
     const { alarm } = this.#node.memory;
     if (alarm !== undefined && (command.type === 'open' || command.type === 'reset')) {
       const rows = await this.ask<ShareRow[]>({ type: 'describe', group: command.group });
@@ -77,11 +77,11 @@ export class ShareShard {
     await this.#session?.close();
   }
 
-  #send(command: ShareCommand, origin: Origin | undefined): Promise<ShareAnswer> {
+  #send(command: ShareCommand, origin: Origin): Promise<ShareAnswer> {
     if (this.#isClosed) return Promise.reject(new VarveError('CLOSED', 'the listener is closed'));
     // An administrator's change bypasses the session, which would resend it after its client has gone. It needs no order with other
     // commands.
-    if (origin !== undefined) return this.#found!.submitChange(command, origin);
+    if (origin !== NO_CLIENT) return this.#found!.submitChange(command, origin);
     if (this.#session === undefined || this.#session.ended !== undefined) this.#session = this.#found!.session();
     return this.#session.submit(command);
   }

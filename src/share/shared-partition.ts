@@ -3,6 +3,7 @@
  * records that it has read, so records are never locked before they are in hand. This node's copy of the state only
  * chooses where to read: if it is stale, the claim gets fewer records, and its response carries the current state.
  */
+import { NO_CLIENT } from '../concurrency/change-origin.js';
 import {
   type DecodedPage,
   decodePage,
@@ -361,7 +362,7 @@ export class SharedPartition {
   }
 
   async #submit(command: ShareCommand): Promise<ShareAnswer> {
-    const answer = await this.#shard.submit(command);
+    const answer = await this.#shard.submit(command, NO_CLIENT);
     if (answer.sighting !== undefined) this.#note(answer.sighting);
     // The response to a settlement does not include the group's delivery state, so the cached copy is now stale. Drop it, unless a local
     // replica will supply a newer one.

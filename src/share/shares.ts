@@ -1,5 +1,5 @@
 /** One node's access to the share groups of one protocol, which consume partitions record by record. */
-import type { Origin } from '../concurrency/change-origin.js';
+import { NO_CLIENT, type Origin } from '../concurrency/change-origin.js';
 import { FEATURES, supports } from '../conventions/features.js';
 import {
   ensureInternalTopic,
@@ -104,7 +104,7 @@ export class Shares {
    * Resets a group to these offsets, dropping its locks and delivery counts.
    * @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION
    */
-  async reset(group: string, offsets: readonly GroupOffset[], origin?: Origin): Promise<void> {
+  async reset(group: string, offsets: readonly GroupOffset[], origin: Origin): Promise<void> {
     if (offsets.length === 0) return;
     await this.#node.cluster.sync();
     const positions = offsets.map(({ topic, partition, offset }) => {
@@ -117,7 +117,7 @@ export class Shares {
   }
 
   /** Removes the group's state in one topic, or in all. */
-  async delete(group: string, topic?: string, origin?: Origin): Promise<void> {
+  async delete(group: string, topic: string | undefined, origin: Origin): Promise<void> {
     if ((await this.describe(group)).length === 0) return;
     await this.#shardOf(group).submit({ type: 'delete', group: this.#idOf(group), topic: topic ?? null }, origin);
   }
@@ -135,8 +135,9 @@ export class Shares {
       protocol,
       names: () => this.groups(),
       offsets: async (group) => offsetsOf(await this.describe(group)),
-      commit: (group, offsets, origin?: Origin) => checkIdle(group).then(() => this.reset(group, offsets, origin)),
-      delete: (group, origin?: Origin) => checkIdle(group).then(() => this.delete(group, undefined, origin)),
+      commit: (group, offsets, origin: Origin = NO_CLIENT) =>
+        checkIdle(group).then(() => this.reset(group, offsets, origin)),
+      delete: (group, origin: Origin = NO_CLIENT) => checkIdle(group).then(() => this.delete(group, undefined, origin)),
       led: () => this.#led().map(([group, rows]) => [group, offsetsOf(rows)]),
     };
   }
@@ -202,7 +203,7 @@ export class Shares {
     if (suspects.length === 0) return;
     await this.#node.cluster.sync();
     const topicIds = new Set(suspects.filter((share) => !this.#exists(share)).map(({ topicId }) => topicId));
-    await shard.submit({ type: 'forget', topicIds: [...topicIds] });
+    await shard.submit({ type: 'forget', topicIds: [...topicIds] }, NO_CLIENT);
   }
 
   #metrics(): Metric[] {

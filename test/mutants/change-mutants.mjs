@@ -21,14 +21,14 @@ export const changeMutants = [
     name: 'change-outlives-its-client',
     says: 'a node carries out a change whose client has closed its connection',
     file: 'src/concurrency/change-origin.ts',
-    changes: [['if (origin?.isAbandoned) throw', 'if (origin === null) throw']],
+    changes: [['if (origin.isAbandoned) throw', 'if (origin === null) throw']],
     killer: simulated,
   },
   {
     name: 'change-reaches-a-successor',
     says: 'a deletion that has waited deletes a topic that was created meanwhile',
     file: 'src/cluster/partition/cluster.ts',
-    changes: [['if (options.origin !== undefined) refuseReplaced(name);', '']],
+    changes: [['if (originIn(options) !== NO_CLIENT) refuseReplaced(name);', '']],
     killer: directed,
   },
 ];

@@ -1,5 +1,6 @@
 /** A node returns after it was frozen or cut off. Time is simulated. The simulator's workload `devices` covers the listeners. */
 import { expect, test } from 'vitest';
+import { idOfEntry } from '../../src/queue/contract/connections.js';
 import { FEATURE_LEVEL } from '../../src/conventions/features.js';
 import { ANONYMOUS_CLIENT } from '../../src/queue/contract/remote-client.js';
 import { SimulatedCluster } from '../cluster/simulated-cluster.js';
@@ -123,10 +124,10 @@ test('the topology refuses the changes of a fenced connection, and a late remova
     ])
       await expect(late()).rejects.toMatchObject({ code: 'SESSION_EXPIRED' });
 
-    const { version } = topology;
-    expect(await topology.remove(entry.key, {}, { ...current, version })).toBe('removed');
+    const pinned = { origin: { isAbandoned: false }, ifId: idOfEntry(topology.entry(entry.key)) };
+    expect(await topology.remove(entry.key, {}, pinned)).toBe('removed');
     await topology.add({ ...entry, since: topology.version });
-    expect(await topology.remove(entry.key, {}, { version })).toBe('missing');
+    expect(await topology.remove(entry.key, {}, pinned)).toBe('missing');
     await cluster.engine(id).delete(queue);
     expect([...topology.entries()]).toEqual([]);
   }));

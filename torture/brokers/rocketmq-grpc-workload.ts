@@ -6,6 +6,7 @@
  * - No message is delivered after its acknowledgement was confirmed, twice with one attempt number, or while it is invisible.
  * - A FIFO message is not delivered while the one before it in its message group is unfinished, unless both come together.
  */
+import { NO_CLIENT } from '../../src/concurrency/change-origin.js';
 import { toTime, type Wire } from '../../src/brokers/rocketmq/grpc/schema.js';
 import { Code } from '../../src/brokers/rocketmq/grpc/status.js';
 import { rocketmqMachines } from '../../src/brokers/rocketmq/listener.js';
@@ -98,7 +99,7 @@ class RocketmqGrpcWorkload implements Workload {
     const checks = { transactionTimeoutMs: CHECK_MS, transactionCheckIntervalMs: CHECK_MS, transactionCheckMax: 1000 };
     const { broker } = await listenWithoutHttp2(node, { ...options, ...checks, autoCreateTopics: true });
     // With the default of 16 retries, no message would run out of attempts.
-    broker.groups.configure(group.name, { isOrdered: false, maxRetries: 2 }).catch(() => {});
+    broker.groups.configure(group.name, { isOrdered: false, maxRetries: 2 }, NO_CLIENT).catch(() => {});
   }
 
   async run(): Promise<void> {

@@ -35,6 +35,7 @@ export function listenOpenWire(node: Node, options: ListenerOptions = {}): Promi
     name: 'openwire',
     maxFrameBytes: MAX_FRAME_BYTES,
     idleMs: 0,
+    clientsLeaveEarly: true,
     accept: (transport) => new OpenWireConnection(node, transport, onFinishing),
   }));
 }
@@ -50,6 +51,7 @@ export function listenStomp(node: Node, options: StompOptions = {}): Promise<Act
     webSocket: stompWebSocket(options),
     maxFrameBytes: MAX_STOMP_FRAME_BYTES,
     idleMs: 0,
+    clientsLeaveEarly: true,
     accept: (transport) => new StompConnection(node, transport, onFinishing),
   }));
 }

@@ -43,6 +43,7 @@ export async function listenAmqp(node: Node, options: AmqpOptions = {}): Promise
       maxFrameBytes: TUNE.frameMax + OVERHEAD_BYTES,
       memoryFactor: memoryFactorOf(settings),
       idleMs: 0,
+      clientsLeaveEarly: true,
       accept: (transport) => new AmqpConnection(broker, transport),
     },
     needs: { amqpMachines },

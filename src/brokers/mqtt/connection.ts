@@ -32,6 +32,18 @@ const RETURN_CODES: Readonly<Record<number, number>> = {
   [Reason.notAuthorized]: 5,
 };
 
+/** What becomes of a packet whose client has left. Once a later connection has replaced this one, its fence refuses all that can undo. */
+const REQUEST_KINDS = {
+  connect: 'undoes',
+  publish: 'adds',
+  puback: 'adds',
+  pubrel: 'adds',
+  subscribe: 'adds',
+  unsubscribe: 'adds',
+  pingreq: 'adds',
+  disconnect: 'adds',
+} as const;
+
 /** What the connections of a listener share. */
 export interface Host {
   readonly node: Node;
@@ -240,7 +252,7 @@ export class MqttConnection implements FrameHandler, Member {
     const [{ node, settings }, transport] = [this.#host, this.#transport];
     const { clean = false, keepalive = 0, properties } = packet;
     [this.#state, this.#version, this.#isBridge] = ['connecting', packet.protocolVersion!, packet.bridgeMode === true];
-    const origin = transport.originOfRequest();
+    const origin = transport.originOf(REQUEST_KINDS.connect);
     const { promptStamp } = this.#host;
     const client = new Client(node, transport, packet, this.#fail);
     // The wait for a password's hash says nothing about the quorum.
@@ -270,7 +282,7 @@ export class MqttConnection implements FrameHandler, Member {
       isClean: clean,
       expiryMs,
       will,
-      hasGivenUp: () => origin.hasGivenUp(),
+      hasGivenUp: () => transport.hasGivenUp(origin),
     });
     if (connected === undefined) {
       this.#state = 'leaving';

@@ -81,6 +81,7 @@ export async function listenMqtt(node: Node, options: MqttOptions = {}): Promise
         maxFrameBytes: settings.maxPacketBytes,
         idleMs: 0,
         webSocket: settings.webSocket,
+        clientsLeaveEarly: true,
         accept: (transport) => new MqttConnection(host, transport),
       },
       needs: { mqttMachines },

@@ -5,6 +5,7 @@
  *
  * Every change rechecks all unsettled items. Failures are retried after a delay.
  */
+import { NO_CLIENT } from '../../concurrency/change-origin.js';
 import type { ControllerCommand } from '../../controller/commands.js';
 import type { StoredMember } from '../../controller/records.js';
 import { levelCommands } from '../../controller/command-features.js';
@@ -111,12 +112,12 @@ export class ControllerDuties {
         // Catch up first: the local state may lack this node's own acknowledged commands, and show an old placement.
         if (this.#led.size > 0) await this.#parts.controller.query(() => undefined);
         for (const command of this.#missing()) {
-          await this.#parts.controller.submit(command);
+          await this.#parts.controller.submit(command, NO_CLIENT);
           if (command.type === 'adopt-topic') this.#told.add(toldKey(command));
         }
         // The addresses are advertised last, because that command is refused until all nodes support feature level 4.
         const advertise = this.#parts.addresses.advertiseCommand();
-        if (advertise !== undefined) await this.#parts.controller.submit(advertise);
+        if (advertise !== undefined) await this.#parts.controller.submit(advertise, NO_CLIENT);
       } catch (error) {
         if (!(error instanceof VarveError) || error.code === 'INVARIANT_BROKEN') this.#parts.onFatal(error);
         this.#lookLater();

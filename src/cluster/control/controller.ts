@@ -7,6 +7,7 @@
  */
 import {
   type ChangeId,
+  NO_CLIENT,
   type Origin,
   readChangeId,
   refuseIfAbandoned,
@@ -128,8 +129,8 @@ export class Controller {
    * @throws VarveError TOPIC_EXISTS, UNKNOWN_TOPIC, NOT_ENOUGH_NODES, INVALID_ARGUMENT, CHANGE_FAILED: refused; NOT_LEADER,
    *   CONNECTION_LOST, TIMEOUT, OUTCOME_UNKNOWN …: retriable
    */
-  async submit(command: ControllerCommand, origin?: Origin, changeId = origin?.changeId): Promise<number | null> {
-    if (origin !== undefined) await this.confirm(origin);
+  async submit(command: ControllerCommand, origin: Origin, changeId = origin.changeId): Promise<number | null> {
+    if (origin !== NO_CLIENT) await this.confirm(origin);
     // The command is checked here too, because the controller's leader may run an earlier release.
     guardInternal(command, this.state, 'node');
     if (this.#leads) return this.#take(command, changeId);

@@ -2,6 +2,7 @@
  * Allocates cluster-unique producer ids on any node. Each node reserves a block at a time through the controller's log. The rest
  * of a block is discarded at a restart.
  */
+import { NO_CLIENT } from '../../concurrency/change-origin.js';
 import { PRODUCER_ID_BLOCK } from '../../controller/controller-state.js';
 import { invariant, VarveError } from '../../errors/errors.js';
 import type { Controller } from './controller.js';
@@ -28,7 +29,7 @@ export class ProducerIds {
   }
 
   async #askForBlock(): Promise<void> {
-    const first = await this.#controller.submit({ type: 'allocate-producer-ids' });
+    const first = await this.#controller.submit({ type: 'allocate-producer-ids' }, NO_CLIENT);
     if (!Number.isSafeInteger(first)) {
       throw new VarveError('OUTCOME_UNKNOWN', 'the controller returned no block of producer ids');
     }

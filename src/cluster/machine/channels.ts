@@ -30,7 +30,7 @@ export type ChannelHandler<Request, Response> = (
 ) => Response | Promise<Response>;
 
 /** Varve's own handlers also get the client's `Origin`. */
-export type ClientDenials = Parameters<ChannelHandler<never, never>>[2] & { readonly origin?: Origin };
+export type ClientDenials = Parameters<ChannelHandler<never, never>>[2] & { readonly origin: Origin };
 
 /** Settings of `Channel.serve`. */
 export interface ChannelServeOptions {

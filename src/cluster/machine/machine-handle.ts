@@ -1,6 +1,6 @@
 /** `node.machine(topic, index)`: a handle through which any node can use a partition's state machine. */
 import { type AbortOptions, abortable, checkSignal } from '../../concurrency/abort.js';
-import type { Origin } from '../../concurrency/change-origin.js';
+import { NO_CLIENT, type Origin } from '../../concurrency/change-origin.js';
 import type { VarveError } from '../../errors/errors.js';
 import { Batcher, type CommandBatch, rejectAll } from '../../machine/batcher.js';
 import { BLANK_REQUEST, NO_SESSION } from '../../machine/machine-record.js';
@@ -66,8 +66,8 @@ export class MachineHandle<Machine extends AnyStateMachine = AnyStateMachine> {
    * @throws VarveError CHANGE_FAILED if the client has gone, or has made a later change; otherwise as `submit`
    * @internal
    */
-  submitChange(command: CommandOf<Machine>, origin: Origin | undefined): Promise<AnswerOf<Machine>> {
-    if (origin === undefined) return this.submit(command);
+  submitChange(command: CommandOf<Machine>, origin: Origin): Promise<AnswerOf<Machine>> {
+    if (origin === NO_CLIENT) return this.submit(command);
     const { route } = this;
     const send = (batch: CommandBatch): void => {
       const bytes = Buffer.from(batch.bytes);
@@ -90,8 +90,8 @@ export class MachineHandle<Machine extends AnyStateMachine = AnyStateMachine> {
    * @throws VarveError CHANGE_FAILED if the client has gone; TIMEOUT
    * @internal
    */
-  async confirm(origin: Origin | undefined): Promise<void> {
-    if (origin !== undefined) await this.route.repeat(NOT_APPLIED, () => this.route.confirm(origin));
+  async confirm(origin: Origin): Promise<void> {
+    if (origin !== NO_CLIENT) await this.route.repeat(NOT_APPLIED, () => this.route.confirm(origin));
   }
 
   /**

@@ -109,9 +109,10 @@ export class MachineRoute implements BatchTarget {
   }
 
   /** The identity to store with a client's change; undefined while some replica may be too old to read it. */
-  changeIdOf(origin: Origin | undefined): ChangeId | undefined {
-    if (origin === undefined) return undefined;
-    return supports(this.#options.plane.controller.state.begunLevel, 'change-identities') ? origin.changeId : undefined;
+  changeIdOf(origin: Origin): ChangeId | undefined {
+    return origin.changeId && supports(this.#options.plane.controller.state.begunLevel, 'change-identities')
+      ? origin.changeId
+      : undefined;
   }
 
   /** One attempt at `MachineHandle.confirm`. It asks the leader for an offset, which tests the connection that the change will use. */

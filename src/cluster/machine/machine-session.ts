@@ -8,7 +8,7 @@
  * repeated after a failure would otherwise see later commands.
  */
 import type { AbortOptions } from '../../concurrency/abort.js';
-import type { Origin } from '../../concurrency/change-origin.js';
+import { NO_CLIENT, type Origin } from '../../concurrency/change-origin.js';
 import { VarveError } from '../../errors/errors.js';
 import { Batcher, type CommandBatch, rejectAll, waitFor } from '../../machine/batcher.js';
 import { BLANK_REQUEST } from '../../machine/machine-record.js';
@@ -75,11 +75,11 @@ export class MachineSession<Machine extends AnyStateMachine = AnyStateMachine> {
    *   for 30 s: OUTCOME_UNKNOWN for commands that were sent, of which a prefix was applied, and SESSION_EXPIRED for later ones
    */
   submit(command: CommandOf<Machine>, body?: Uint8Array, options?: AbortOptions): Promise<AnswerOf<Machine>> {
-    return this.#submit(command, body, options?.signal, undefined);
+    return this.#submit(command, body, options?.signal, NO_CLIENT);
   }
 
   /** Like `submit`, under the identity of a client's administrative change, if it has one. Call `MachineHandle.confirm` first. @internal */
-  submitChange(command: CommandOf<Machine>, origin: Origin | undefined, body?: Uint8Array): Promise<AnswerOf<Machine>> {
+  submitChange(command: CommandOf<Machine>, origin: Origin, body?: Uint8Array): Promise<AnswerOf<Machine>> {
     return this.#submit(command, body, undefined, origin);
   }
 
@@ -87,7 +87,7 @@ export class MachineSession<Machine extends AnyStateMachine = AnyStateMachine> {
     command: CommandOf<Machine>,
     body: Uint8Array | undefined,
     signal: AbortSignal | undefined,
-    origin: Origin | undefined,
+    origin: Origin,
   ): Promise<AnswerOf<Machine>> {
     if (this.#ended !== undefined) return Promise.reject(this.#ended);
     const refusal = this.#route.refuseGrowth(command);

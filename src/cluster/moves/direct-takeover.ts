@@ -3,6 +3,7 @@
  * controller. A dead node holds the level back, so an operator must still be able to go on there. The survivor then takes over as the
  * only voter, and an ordinary move adds the others. It refuses acks=all until that is done: see `ReplicaRecovery.awaitsCopies`.
  */
+import { NO_CLIENT } from '../../concurrency/change-origin.js';
 import type { Fence } from '../../controller/fences.js';
 import { supports } from '../../conventions/features.js';
 import { membersOf } from '../../raft/membership.js';
@@ -66,13 +67,16 @@ export async function takeOverDirectly(
     const to = [...new Set([self.id, ...chosen, ...preferred])].slice(0, replicas);
     const reason = givesUpAllOthers(parts, request) ? 'operator' : 'recovery';
     const details = { reason, receivers: to.slice(1), bytes: log.sizeBytes } as const;
-    await controller.submit({ type: 'reassign', ...place, from: [self.id], to, ...(hasFences && { details }) });
+    await controller.submit(
+      { type: 'reassign', ...place, from: [self.id], to, ...(hasFences && { details }) },
+      NO_CLIENT,
+    );
     // The survivor must know of that move before it leads.
     await controller.query(Boolean);
     check();
   }
   if (hasController && hasFences) {
-    await controller.submit({ type: 'fence-partition', ...place, epoch, previous });
+    await controller.submit({ type: 'fence-partition', ...place, epoch, previous }, NO_CLIENT);
     // The fence has ended all elections, so a replica that lacks nothing goes on even if its partner is back.
     if (!isLossless || !holdsEverything(replica, fence)) check();
   }
@@ -92,14 +96,17 @@ export async function takeOverDirectly(
 export async function stopAwaitingCopies({ controller }: MoveParts, replica: Replica): Promise<UncleanRecovery> {
   const { log } = replica;
   const { topicId, partition, from, to, receivers } = controller.state.moves.requestOf(log)!;
-  await controller.submit({
-    type: 'reassign',
-    topicId,
-    partition,
-    from,
-    to,
-    details: { reason: 'operator', receivers },
-  });
+  await controller.submit(
+    {
+      type: 'reassign',
+      topicId,
+      partition,
+      from,
+      to,
+      details: { reason: 'operator', receivers },
+    },
+    NO_CLIENT,
+  );
   return { ...uncleanRecoveryOf(log, { end: log.end, isAlone: false }, replica.term), isLossless: true };
 }
 

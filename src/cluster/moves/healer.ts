@@ -3,6 +3,7 @@
  * moves, which the partitions' leaders carry out (mover.ts). Each round asks every node for one small report. Partitions
  * are surveyed only after a change, and now and then while work is left.
  */
+import { NO_CLIENT } from '../../concurrency/change-origin.js';
 import {
   type ClusterFacts,
   type HealingPlan,
@@ -179,7 +180,7 @@ export class Healer {
       if (supports(controller.state.begunLevel, 'recovery-attempts'))
         await this.#ask([{ id: takeover.survivor }], ['take-over', takeover]);
     });
-    for (const node of plan.served) await controller.submit({ type: 'end-share', node, isServed: true });
+    for (const node of plan.served) await controller.submit({ type: 'end-share', node, isServed: true }, NO_CLIENT);
   }
 
   async #takeOver({ topicId, partition, from, to }: Takeover): Promise<unknown> {
@@ -191,7 +192,7 @@ export class Healer {
 
   async #start(move: HealingMove): Promise<void> {
     this.#noteRelief([move]);
-    await this.#controller.submit({ type: 'start-healing', ...move });
+    await this.#controller.submit({ type: 'start-healing', ...move }, NO_CLIENT);
     const { topic, partition, ...details } = this.#describeMove(move);
     this.#parts.event('info', 'healing-started', { partition: `${topic}-${partition}`, ...details });
   }

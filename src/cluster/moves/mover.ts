@@ -4,7 +4,7 @@
  *
  * A request that the controller cannot store, below feature level 8 or without a quorum, is kept in this leader's memory instead.
  */
-import { type Origin, requireAwaited } from '../../concurrency/change-origin.js';
+import { NO_CLIENT, type Origin, requireAwaited } from '../../concurrency/change-origin.js';
 import { admit, rateOf } from '../../controller/balance/throttle.js';
 import { MAX_INTERNAL_VOTERS } from '../../controller/records.js';
 import { endOf, isHealing, isManual, type Move, type MoveCommand, Moves, type Place } from '../../controller/moves.js';
@@ -144,7 +144,7 @@ export class Mover {
     wanted: readonly Member[],
     bytesPerSecond: number,
     isWaiting: boolean,
-    origin?: Origin,
+    origin: Origin,
   ): Promise<MoveAnswer> {
     const { log, name, assignment } = replica;
     const isCurrent = replica.mayRead && (await catchUp(this.parts));
@@ -210,8 +210,8 @@ export class Mover {
     { log, membership }: Replica,
     wanted: readonly Member[],
     reason: 'operator' | 'growth' | 'spare-voters',
-    bytesPerSecond = 0,
-    origin?: Origin,
+    bytesPerSecond: number,
+    origin: Origin,
   ): Promise<boolean> {
     const { controller } = this.parts;
     const { topicId, partition, sizeBytes: bytes } = log;
@@ -230,14 +230,14 @@ export class Mover {
     let refusal: VarveError | undefined;
     const store = (): Promise<unknown> =>
       controller.submit(command, origin).catch((error: VarveError) => {
-        if (origin !== undefined && error.code === 'CHANGE_FAILED') refusal = error;
+        if (origin !== NO_CLIENT && error.code === 'CHANGE_FAILED') refusal = error;
         throw error;
       });
     const isStored = storesMoves && (await succeeds(this.parts, store(), STORE_MS)) && (await catchUp(this.parts));
     // If the controller was unavailable, the move is made without being stored. If it has refused the request as outdated, the move is not
     // made.
     if (refusal !== undefined) throw refusal;
-    if (!isStored && origin !== undefined) await requireAwaited(this.parts.environment, origin);
+    if (!isStored) await requireAwaited(this.parts.environment, origin);
     this.#forget(log);
     if (!isStored && (reason === 'operator' || !storesMoves)) this.#unstored.apply(command);
     this.look();
@@ -348,9 +348,11 @@ export class Mover {
     const isResized = isManual(move) && wanted.length !== voters.length;
     const wantsSpareVoters = isResized && isInternalTopic(log.topic) && wanted.length > MAX_INTERNAL_VOTERS;
     if (wanted.length < Math.min(target, voters.length) || wantsSpareVoters)
-      await controller.submit({ type: 'suspend-growth', topicId: log.topicId }).catch((error: VarveError) => {
-        if (error.code !== 'UNSUPPORTED_VERSION') throw error;
-      });
+      await controller
+        .submit({ type: 'suspend-growth', topicId: log.topicId }, NO_CLIENT)
+        .catch((error: VarveError) => {
+          if (error.code !== 'UNSUPPORTED_VERSION') throw error;
+        });
     if (replica.membership.offset !== membership.offset) return;
     const at = environment.monotonic();
     if (obstacle === undefined) copy.checked = { at, end: log.end };
@@ -406,7 +408,7 @@ export class Mover {
     invariant(to.length === move.to.length, 'a recovery keeps its number of replicas');
     const receivers = to.filter((id) => !idsOf(membership.configuration.voters).includes(id));
     const details = { reason: 'recovery', receivers, bytes: log.sizeBytes } as const;
-    await controller.submit({ type: 'reassign', topicId, partition, from, to, details });
+    await controller.submit({ type: 'reassign', topicId, partition, from, to, details }, NO_CLIENT);
   }
 
   /** Begins to remember a move, unless it is the one that this leader has attended to last. */
@@ -468,7 +470,7 @@ export class Mover {
     if (isHealing(move) || isStored) return;
     const command = { type: 'delay-move', topicId, partition, to, obstacle: message } as const;
     if (this.#unstored.requestOf(move) === move) this.#unstored.apply(command);
-    else if (supports(controller.state.begunLevel, 'stored-moves')) await controller.submit(command);
+    else if (supports(controller.state.begunLevel, 'stored-moves')) await controller.submit(command, NO_CLIENT);
     copy.stored = obstacle;
   }
 
@@ -486,7 +488,7 @@ export class Mover {
     if (failure !== undefined && !(request && healing) && !this.#withdraw(replica)) return;
     if (failure === undefined && move.reason === 'operator') this.#finished.set(replica, move);
     if (this.#unstored.requestOf(move) === move) this.#forget(move);
-    else await controller.submit(endOf(move));
+    else await controller.submit(endOf(move), NO_CLIENT);
     this.#ended.add(move);
     this.#copies.delete(replica);
     replica.learnerThrottle.set(0);

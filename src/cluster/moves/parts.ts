@@ -31,7 +31,7 @@ export interface MoveParts {
     readonly replica: Replica;
     readonly hold: { readonly announced: number };
     readonly machine: { readonly version: number };
-    submit(command: ControllerCommand, origin?: Origin): Promise<unknown>;
+    submit(command: ControllerCommand, origin: Origin): Promise<unknown>;
     query<T>(read: (state: ControllerState) => T): Promise<T>;
   };
   /** 0 if this node knows of no leader. */

@@ -2,6 +2,7 @@
  * Carries out the recoveries that the controller has stored, for the replicas of this node. recovery-steps.ts decides each step, and
  * survivor-recovery.ts whether a recovery may begin at all.
  */
+import { NO_CLIENT } from '../../concurrency/change-origin.js';
 import type { Attempt, Fence, RecoveryPlan } from '../../controller/fences.js';
 import { invariant, VarveError } from '../../errors/errors.js';
 import { supports } from '../../conventions/features.js';
@@ -224,7 +225,7 @@ export class Recoverer {
     };
     const epoch = Math.max(replica.term, log.lastEpoch, previous) + (fence?.attempt ? ATTEMPT_EPOCHS : EPOCH_GAP);
     const { topicId, partition } = log;
-    await controller.submit({ type: 'fence-partition', topicId, partition, epoch, previous, recovery });
+    await controller.submit({ type: 'fence-partition', topicId, partition, epoch, previous, recovery }, NO_CLIENT);
     memory.grantedEpoch = epoch;
     memory.step = { state: 'planning' };
     memory.plannedAt = environment.monotonic();
@@ -244,7 +245,10 @@ export class Recoverer {
     const { offset, configuration, committed } = membership;
     invariant(configuration.isProvisional === true && !committed, 'an attempt commits nothing');
     const epoch = memory.grantedEpoch;
-    await this.parts.controller.submit({ type: 'confirm-recovery', topicId, partition, epoch, offset, voters });
+    await this.parts.controller.submit(
+      { type: 'confirm-recovery', topicId, partition, epoch, offset, voters },
+      NO_CLIENT,
+    );
     memory.mayContinueAlone = false;
     this.parts.event('info', 'recovery-confirmed', { partition: name, voters: voters.map(({ id }) => id) });
     await catchUp(this.parts);

@@ -6,6 +6,7 @@
  * An operator's move takes precedence. One that reduces the voters below the target suspends the growth of its topic, in the
  * controller's state, until a new node joins or the target is set again: a cluster could not shrink otherwise.
  */
+import { NO_CLIENT } from '../../concurrency/change-origin.js';
 import { DEFAULT_REPLICAS } from '../../controller/records.js';
 import type { NamedPlace } from '../../controller/moves.js';
 import { addReplicas, type Candidate, reachableReplicas } from '../../controller/placement.js';
@@ -111,7 +112,7 @@ export class ReplicaGrowth {
     };
     if (choose() === undefined || !(await catchUp(this.#parts))) return;
     const five = choose();
-    if (five !== undefined) await this.#mover.want(replica, five, this.#changeOf(replica)!);
+    if (five !== undefined) await this.#mover.want(replica, five, this.#changeOf(replica)!, 0, NO_CLIENT);
   }
 
   /** Voters are added beyond three only while self-healing is on. */
@@ -192,7 +193,13 @@ export class ReplicaGrowth {
       // The controller stays where it is: that node has admitted all others, and a new one may not reach those that come after it.
       const all = [...voters, ...added];
       const keepsLeader = voters.length > 1 || log.topic === CONTROLLER_TOPIC;
-      await this.#mover.want(replica, keepsLeader ? all : inTurn(all, log.topicId, log.partition), 'growth');
+      await this.#mover.want(
+        replica,
+        keepsLeader ? all : inTurn(all, log.topicId, log.partition),
+        'growth',
+        0,
+        NO_CLIENT,
+      );
       return;
     }
     if (lack === '') return;

@@ -3,7 +3,7 @@ import { asError, callbackFailed } from '../../diagnostics/callback-errors.js';
 import { checkCallback } from '../../errors/arguments.js';
 import type { AclRule, Policy, StoredChange, VirtualHostSettings } from '../../access/access-model.js';
 import { type AccessState, ruleKey } from '../../access/access-state.js';
-import type { Origin } from '../../concurrency/change-origin.js';
+import { NO_CLIENT, type Origin } from '../../concurrency/change-origin.js';
 import { type Environment, sleep } from '../../system/environment.js';
 import { VarveError } from '../../errors/errors.js';
 import { FEATURES, supports } from '../../conventions/features.js';
@@ -131,7 +131,7 @@ export class ClusterAccess {
    * Makes all of the changes, in order, or none. Resolves when they are in effect on every node that this one reaches.
    * @throws VarveError INVALID_ARGUMENT; UNSUPPORTED_VERSION below the feature level that a change needs; TIMEOUT, after which they may still take effect
    */
-  async change(changes: readonly AccessChange[], { by, origin }: ChangeAccessOptions = {}): Promise<void> {
+  async change(changes: readonly AccessChange[], { by, origin = NO_CLIENT }: ChangeAccessOptions = {}): Promise<void> {
     await this.store(await toStoredChanges(changes), by?.names, origin);
   }
 
@@ -158,7 +158,7 @@ export class ClusterAccess {
   }
 
   /** @param names the principal names of the requesting client; undefined for a client that no stored rule applies to @internal */
-  async store(wanted: readonly StoredChange[], names: readonly string[] | undefined, origin?: Origin): Promise<void> {
+  async store(wanted: readonly StoredChange[], names: readonly string[] | undefined, origin: Origin): Promise<void> {
     const { cluster, onEvent } = this.#parts;
     await checkPatterns(wanted);
     await this.#catchUp();

@@ -1,6 +1,6 @@
 /** `node.quotas`: lists and changes the client quotas that the cluster stores. */
 import type { ClientAccess } from '../../access/broker-security.js';
-import type { Origin } from '../../concurrency/change-origin.js';
+import { NO_CLIENT, type Origin } from '../../concurrency/change-origin.js';
 import { checkQuotaChanges, type Quota, type QuotaChange, type Quotas } from '../../controller/quotas.js';
 import { printable } from '../../input/terminal-text.js';
 import type { NodeEvent } from '../../diagnostics/node-event.js';
@@ -38,12 +38,12 @@ export class ClusterQuotas {
    * Makes all of the changes, in order, or none. Resolves when this node has them; the others follow within a heartbeat.
    * @throws VarveError INVALID_ARGUMENT; UNSUPPORTED_VERSION below feature level 6; TIMEOUT, after which they may still take effect
    */
-  async change(given: readonly QuotaChange[], { by, origin }: ChangeAccessOptions = {}): Promise<void> {
+  async change(given: readonly QuotaChange[], { by, origin = NO_CLIENT }: ChangeAccessOptions = {}): Promise<void> {
     await this.store(given, by?.names, origin);
   }
 
   /** @param names the principal names of the requesting client, for the log @internal */
-  async store(given: unknown, names: readonly string[] | undefined, origin?: Origin): Promise<void> {
+  async store(given: unknown, names: readonly string[] | undefined, origin: Origin): Promise<void> {
     const changes = checkQuotaChanges(given);
     if (changes.length === 0) return;
     await this.#cluster.submit({ type: 'change-quotas', changes }, origin);

@@ -9,7 +9,7 @@ import { nodesOnDisk, nodesOnHost } from '../../controller/colocation.js';
 import type { DiskLocation } from '../../disk/disk-location.js';
 import { type FullBrokerSecurity, brokerSecurity } from '../../access/broker-security.js';
 import { NodeSecurity } from '../../access/node-security.js';
-import { requireAwaited } from '../../concurrency/change-origin.js';
+import { NO_CLIENT, requireAwaited } from '../../concurrency/change-origin.js';
 import { checkCallback } from '../../errors/arguments.js';
 import { shortageText } from '../../disk/disk-errors.js';
 import { VarveError } from '../../errors/errors.js';
@@ -342,8 +342,8 @@ export class NodeCore {
     tiering.clusterStore.connect(this.#node.channel(STORE_CHANNEL));
     this.#node.channel(OBJECT_CHECK_CHANNEL).serve((request) => tiering.checkObjects(request), { admins: true });
     this.plane.release.connect(this.#node.channel(COPY_PROOF_CHANNEL));
-    const onRemedy = async (request: unknown, _from: number, client?: ClientDenials): Promise<unknown> => {
-      await requireAwaited(environment, client?.origin);
+    const onRemedy = async (request: unknown, _from: number, client?: object): Promise<unknown> => {
+      await requireAwaited(environment, (client as ClientDenials | undefined)?.origin ?? NO_CLIENT);
       return serveRemedy(request, this.replication, this.store, this.#events);
     };
     this.#node.channel(REMEDY_CHANNEL).serve(onRemedy, { admins: true });

@@ -5,7 +5,7 @@
 import { setMaxListeners } from 'node:events';
 import { type AbortOptions, unlessAborted } from '../../concurrency/abort.js';
 import { ChangeNumbers } from '../../concurrency/change-numbers.js';
-import { type Origin, refuseIfAbandoned, refuseSuccessor, requireAwaited } from '../../concurrency/change-origin.js';
+import { NO_CLIENT, type Origin, pinId, refuseIfAbandoned, requireAwaited } from '../../concurrency/change-origin.js';
 import type { ControllerCommand } from '../../controller/commands.js';
 import { type Environment, sleep } from '../../system/environment.js';
 import { VarveError } from '../../errors/errors.js';
@@ -47,11 +47,13 @@ import { allowLongestLog } from './unclean-election.js';
 export interface RetryOptions extends AbortOptions {
   /** After this long the call fails with TIMEOUT, and may still take effect. Default 30,000 ms. */
   readonly timeoutMs?: number;
-  /** The client that waits for a change. Once it has gone, the call fails with CHANGE_FAILED instead of making an attempt. @internal */
+  /** The client that waits for a change. Once it has gone, the call fails with CHANGE_FAILED. Default `NO_CLIENT`. @internal */
   readonly origin?: Origin | undefined;
 }
 
 const RETRY_OPTIONS = ['timeoutMs', 'signal', 'origin'];
+
+const originIn = ({ origin = NO_CLIENT }: RetryOptions): Origin => origin;
 
 export interface ClusterParts
   extends Omit<PartitionHost, 'stateOf' | 'isDeleted' | 'requireFeature' | 'closing' | 'compressor' | 'compressionOf'>,
@@ -139,10 +141,11 @@ export class Cluster {
    * @returns a function that throws CHANGE_FAILED for a topic that was deleted and created again since this call @internal
    */
   async syncFor(names: readonly string[], options: RetryOptions = {}): Promise<(name: string) => void> {
-    const idOf = (name: string): string | undefined => this.#plane.topics.get(name)?.topicId;
-    const atArrival = new Map(names.map((name) => [name, idOf(name)]));
+    const pin = (name: string): (() => void) =>
+      pinId(`topic ${JSON.stringify(name)}`, () => this.#plane.topics.get(name)?.topicId);
+    const pins = new Map(names.map((name) => [name, pin(name)]));
     await this.sync(options);
-    return (name) => refuseSuccessor('topic', name, atArrival.get(name), idOf(name));
+    return (name) => pins.get(name)?.();
   }
 
   /** An id that no other producer of this cluster gets. @throws VarveError TIMEOUT */
@@ -289,8 +292,8 @@ export class Cluster {
     const partition = this.forwardedPartition(local);
     await this.#retry(local.name, options, async () => {
       if (partition.leader === node) return;
-      if (options.origin !== undefined) await partition.offsetFor('end');
-      await requireAwaited(this.#environment, options.origin);
+      if (originIn(options) !== NO_CLIENT) await partition.offsetFor('end');
+      await requireAwaited(this.#environment, originIn(options));
       if (partition.isRemote) await partition.request(FrameType.TransferLeadership, [topic, index, node]);
       else await local.replica.transferLeadership(node);
       if (partition.leader !== node) throw new VarveError('NOT_LEADER', `node ${node} does not lead yet`);
@@ -315,7 +318,8 @@ export class Cluster {
     let isWaiting = false;
     const step = async (): Promise<AssignReplicasReplyHeader> => {
       const members = await this.#plane.controller.query(() => nodes.map((node) => this.#memberOf(node)));
-      if (!partition.isRemote) return replyOf(await this.#plane.mover.request(local.replica, members, 0, isWaiting));
+      if (!partition.isRemote)
+        return replyOf(await this.#plane.mover.request(local.replica, members, 0, isWaiting, NO_CLIENT));
       const { header } = await partition.request(FrameType.AssignReplicas, [
         topic,
         index,
@@ -371,7 +375,7 @@ export class Cluster {
       ...(sized && { details }),
     } as const;
     await this.#change(command, options);
-    await this.sync({ ...options, origin: undefined });
+    await this.sync({ ...options, origin: NO_CLIENT });
   }
 
   /**
@@ -386,14 +390,14 @@ export class Cluster {
     await this.#retry(local.name, options, async () => {
       if (local.leader !== 0) return;
       const { replicas } = this.#plane.stateOf(topic, local.topicId, index);
-      await requireAwaited(this.#environment, options.origin);
+      await requireAwaited(this.#environment, originIn(options));
       await allowLongestLog(local, replicas, this.#self.id, this.#forwarder);
       throw new VarveError('NOT_LEADER', 'no leader has been elected yet');
     });
   }
 
   /** Submits a command to the controller, which applies it at most once. @internal */
-  async submit(command: ControllerCommand, origin?: Origin): Promise<void> {
+  async submit(command: ControllerCommand, origin = NO_CLIENT): Promise<void> {
     await this.#change(command, { origin });
   }
 
@@ -480,7 +484,7 @@ export class Cluster {
     const refuseReplaced = await this.syncFor([name], options);
     // Only a client's request is refused if the topic was replaced meanwhile. A call in this process means whichever topic has the name
     // now.
-    if (options.origin !== undefined) refuseReplaced(name);
+    if (originIn(options) !== NO_CLIENT) refuseReplaced(name);
     const topic = this.#plane.topics.get(name);
     if (topic === undefined) throw unknownTopic(name);
     return topic.topicId;
@@ -490,7 +494,7 @@ export class Cluster {
     const command = checkOwnCommand(await build());
     await this.#change(command, options);
     // The change is made, so it no longer matters whether the client waits.
-    await this.sync({ ...options, origin: undefined });
+    await this.sync({ ...options, origin: NO_CLIENT });
     await this.whenOpened(command);
   }
 
@@ -499,11 +503,11 @@ export class Cluster {
    */
   #change(command: ControllerCommand, options: RetryOptions): Promise<unknown> {
     checkOptionNames(options, RETRY_OPTIONS);
-    const { origin } = options;
+    const origin = originIn(options);
     // The abort signal must also end the call while it is queued behind too many other changes (`CHANGE_WINDOW`).
     return unlessAborted(options, () =>
       this.#changes.run((idAt) => {
-        const changeId = origin?.changeId ?? idAt(Math.floor(this.#environment.now()));
+        const changeId = origin.changeId ?? idAt(Math.floor(this.#environment.now()));
         return this.#retry('the controller', options, () => this.#plane.controller.submit(command, origin, changeId));
       }),
     );
@@ -517,7 +521,7 @@ export class Cluster {
       new VarveError('TIMEOUT', `${what}: timed out after ${timeoutMs} ms; last error: ${cause.message}`, { cause });
     const policy = { when, timeoutMs, timedOut, signal: this.#closing.signal };
     const attemptIfAwaited = (): Promise<T> => {
-      refuseIfAbandoned(options.origin);
+      refuseIfAbandoned(originIn(options));
       return attempt();
     };
     return unlessAborted(options, () => retry(this.#environment, policy, attemptIfAwaited));

@@ -33,7 +33,7 @@ import {
   type StatusPlace,
   type StatusReplyHeader,
 } from '../../rpc/protocol.js';
-import { type Origin, requireAwaited } from '../../concurrency/change-origin.js';
+import { NO_CLIENT, type Origin, requireAwaited } from '../../concurrency/change-origin.js';
 import { supports } from '../../conventions/features.js';
 import { Pacer } from '../../concurrency/scheduler.js';
 import { SerialQueue } from '../../concurrency/serial-queue.js';
@@ -283,7 +283,7 @@ export class ClientSession {
       throw new VarveError('PROTOCOL_ERROR', `unexpected frame of type ${frame.type} from a client`);
     const { replyType, serve } = request;
     this.#answer(frame, async () => {
-      const origin = CHANGES.has(frame.type) ? this.#originOf(frame) : undefined;
+      const origin = CHANGES.has(frame.type) ? this.#originOf(frame) : NO_CLIENT;
       const reply = await serve(this.#adminHost, frame.header, frame.body, origin);
       if ('body' in reply) this.#connection.reply(replyType, frame.correlationId, reply.header, reply.body);
       else this.#reply(frame, replyType, reply);
@@ -459,7 +459,7 @@ export class ClientSession {
     const commit = { name, owner, sequence, changes: kept };
     // Only an administrative commit has an identity, in the frame's body. A consumer's commits are ordered by generation and sequence
     // number.
-    const origin = frame.body.length === 0 ? undefined : this.#originOf(frame);
+    const origin = frame.body.length === 0 ? NO_CLIENT : this.#originOf(frame);
     const given = kept.length === 0 ? [] : await this.#changePositions(commit, origin);
     const answerTo = new Map(kept.map((change, i) => [change, given[i]!]));
     const answers = changes.map((change): PositionAnswer => answerTo.get(change) ?? [true, change[3], -1, -1]);
@@ -486,10 +486,10 @@ export class ClientSession {
     this.#reply(frame, FrameType.ForgetPositionsReply, []);
   }
 
-  async #changePositions(command: PositionsCommand, origin: Origin | undefined): Promise<PositionAnswer[]> {
+  async #changePositions(command: PositionsCommand, origin: Origin): Promise<PositionAnswer[]> {
     const { positions, controller, environment } = this.#host;
-    if (origin !== undefined) await requireAwaited(environment, origin);
-    const changeId = supports(controller.state.begunLevel, 'change-identities') ? origin?.changeId : undefined;
+    await requireAwaited(environment, origin);
+    const changeId = supports(controller.state.begunLevel, 'change-identities') ? origin.changeId : undefined;
     return askMachine(positions, () => positions.submitChange(command, changeId));
   }
 

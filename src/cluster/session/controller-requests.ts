@@ -30,10 +30,10 @@ export interface ControllerRequestHost extends Pick<ReplicaRequestHost, 'self' |
   readonly stored: {
     readonly quotas: {
       list(): Promise<Quota[]>;
-      store(changes: unknown, names: readonly string[] | undefined, origin?: Origin): Promise<void>;
+      store(changes: unknown, names: readonly string[] | undefined, origin: Origin): Promise<void>;
     };
     describe(): Promise<AccessDescription>;
-    store(changes: readonly StoredChange[], names: readonly string[] | undefined, origin?: Origin): Promise<void>;
+    store(changes: readonly StoredChange[], names: readonly string[] | undefined, origin: Origin): Promise<void>;
   };
   /** @see Cluster.whenOpened */
   whenOpened(command: ControllerCommand): Promise<void>;
@@ -43,7 +43,7 @@ async function command(
   host: ControllerRequestHost,
   header: Buffer,
   _body: Buffer,
-  origin?: Origin,
+  origin: Origin,
 ): Promise<CommandReplyHeader> {
   const { controller, access } = host;
   const wanted = readCommand(unpackHeader(header)[0], 'client');
@@ -120,7 +120,7 @@ async function raiseLevel(
   { access, controller, environment }: ControllerRequestHost,
   _header: Buffer,
   _body: Buffer,
-  origin?: Origin,
+  origin: Origin,
 ): Promise<[level: number]> {
   access.require('admin', undefined);
   // The query brings the list of members up to date.
@@ -150,7 +150,7 @@ async function changeAccess(
   { access, stored }: ControllerRequestHost,
   header: Buffer,
   _body: Buffer,
-  origin?: Origin,
+  origin: Origin,
 ): Promise<[] | JsonReply> {
   access.require('admin', undefined);
   const [changes, quotas] = unpackHeader(header);

@@ -73,7 +73,7 @@ function assignReplicas(
   host: ReplicaRequestHost,
   header: Buffer,
   _body: Buffer,
-  origin?: Origin,
+  origin: Origin,
 ): Promise<AssignReplicasReplyHeader> {
   const [topic, partition, packed, bytesPerSecond = 0, isWaiting] = assignReplicasHeader(header);
   return host.mover
@@ -85,7 +85,7 @@ async function transferLeadership(
   host: ReplicaRequestHost,
   header: Buffer,
   _body: Buffer,
-  origin?: Origin,
+  origin: Origin,
 ): Promise<TransferLeadershipReplyHeader> {
   const [topic, partition, node] = transferLeadershipHeader(header);
   const replica = host.replica(topic, partition);
@@ -99,7 +99,7 @@ async function allowUncleanRecovery(
   host: ReplicaRequestHost,
   header: Buffer,
   _body: Buffer,
-  origin?: Origin,
+  origin: Origin,
 ): Promise<AllowUncleanRecoveryReplyHeader> {
   const [topic, partition, lastEpoch, end] = allowUncleanRecoveryHeader(header);
   await requireAwaited(host.environment, origin);
@@ -111,8 +111,8 @@ type OperatorReply = readonly unknown[] | { readonly header: readonly unknown[];
 
 export interface OperatorRequest<Host> {
   readonly replyType: FrameType;
-  /** @param origin the client, if the request is one of `CHANGES` */
-  readonly serve: (host: Host, header: Buffer, body: Buffer, origin?: Origin) => OperatorReply | Promise<OperatorReply>;
+  /** @param origin the client if the request is one of `CHANGES`, and otherwise `NO_CLIENT` */
+  readonly serve: (host: Host, header: Buffer, body: Buffer, origin: Origin) => OperatorReply | Promise<OperatorReply>;
 }
 
 export const REPLICA_REQUESTS: ReadonlyMap<number, OperatorRequest<ReplicaRequestHost>> = new Map([

@@ -8,6 +8,7 @@
  * was started elsewhere. Neither side can tell which is the original, so neither deletes objects. A node claims when it starts, at
  * intervals, and in answer to an unknown claim; before its first deletion, it waits for such an answer.
  */
+import { NO_CLIENT } from '../../concurrency/change-origin.js';
 import { VarveError } from '../../errors/errors.js';
 import { supports } from '../../conventions/features.js';
 import { inParallel } from '../../concurrency/in-parallel.js';
@@ -150,7 +151,7 @@ export class ClusterStore {
     await this.#store.put(marker, EMPTY_BODY);
     const [ids, needed] = [nodes.map(({ id }) => id), Math.floor(nodes.length / 2)];
     if ((await this.#has(marker)) && (await this.#ask(ids, [marker, []], needed)).length >= needed)
-      await controller.submit({ type: 'record-store', storeId: this.#candidate });
+      await controller.submit({ type: 'record-store', storeId: this.#candidate }, NO_CLIENT);
     if ((await controller.query(({ storeId }) => storeId)) !== '') return;
     throw this.#refusal('a majority of the nodes does not see what this node writes there');
   }
@@ -220,7 +221,7 @@ export class ClusterStore {
       await this.#store.delete(stored.filter((id) => id !== this.#claim.id).map((id) => this.#claimKey(id)));
     if (environment.monotonic() >= this.#claim.renewAt) {
       const claim = environment.randomBytes(16).toString('hex');
-      await plane.controller.submit({ type: 'claim-store', node, claim, stored });
+      await plane.controller.submit({ type: 'claim-store', node, claim, stored }, NO_CLIENT);
       this.#claim = { id: claim, renewAt: environment.monotonic() + RENEWAL_MS };
     }
     if (!stored.includes(this.#claim.id)) await this.#store.put(this.#claimKey(this.#claim.id), EMPTY_BODY);

@@ -3,6 +3,7 @@
  * leader removes the objects of deleted topics. It hands those partitions over if its store is not the cluster's.
  * Without such topics it has no timer.
  */
+import { NO_CLIENT } from '../../concurrency/change-origin.js';
 import type { Environment, Timer } from '../../system/environment.js';
 import { invariant, VarveError } from '../../errors/errors.js';
 import { supports } from '../../conventions/features.js';
@@ -248,7 +249,10 @@ export class Tiering implements TierHost {
     if (isAstray) await this.#handOver(replica);
     if (record.tierOwner)
       return (await leader.step(topic.partitionSettings, record.tierOwner)) ? 0 : isAstray ? LOOK_MS : 1;
-    await plane.controller.submit({ type: 'begin-tier', topicId, owner: environment.randomBytes(8).toString('hex') });
+    await plane.controller.submit(
+      { type: 'begin-tier', topicId, owner: environment.randomBytes(8).toString('hex') },
+      NO_CLIENT,
+    );
     return 1;
   }
 

@@ -2,9 +2,10 @@
  * Exchanges and bindings. They are replicated as entries of the engine's topology, and each node keeps this index of them for
  * routing. The default exchange and the `amq.*` exchanges exist in every virtual host without an entry.
  */
+import { NO_CLIENT, type Origin } from '../../concurrency/change-origin.js';
 import type { ClusterAccess } from '../../main.js';
 import { createHash } from 'node:crypto';
-import type { RequestGuard } from '../../queue/contract/connections.js';
+import { idOfEntry, type RequestGuard } from '../../queue/contract/connections.js';
 import type { Queue, Topology, TopologyEntry } from '../../queue/main.js';
 import { decodeFields, decodeTable, encodeTable, NO_FIELDS, type Table } from '../format/field-table.js';
 import { keyOf, textOf } from '../format/bytes.js';
@@ -162,11 +163,11 @@ export class Exchanges {
   }
 
   /** @returns the definition in effect, which is the old one if the exchange existed */
-  async declare(definition: ExchangeDefinition, guard?: RequestGuard): Promise<ExchangeDefinition> {
+  async declare(definition: ExchangeDefinition): Promise<ExchangeDefinition> {
     const value: StoredExchange = { ...definition, arguments: encodeTable(definition.arguments) };
     const { autoDelete } = definition;
     const entry = { key: exchangeKey(definition), value, autoDelete, since: this.#topology.version };
-    return definitionOf((await this.#topology.add(entry, guard))!);
+    return definitionOf((await this.#topology.add(entry))!);
   }
 
   /**
@@ -174,18 +175,21 @@ export class Exchanges {
    * beforehand. A failed deletion may therefore have removed some.
    * @returns false if `ifUnused` prevented the deletion
    */
-  async delete(exchange: Exchange, ifUnused: boolean, guard?: RequestGuard): Promise<boolean> {
+  async delete(exchange: Exchange, ifUnused: boolean, origin: Origin): Promise<boolean> {
+    const guard = this.#pinned(exchangeKey(exchange), { origin });
     const bound = ifUnused ? undefined : this.#keysBySource.get(exchange);
     for (const keys = [...(bound ?? [])]; keys.length > DELETION_BINDINGS; ) {
       await Promise.all(
-        keys.splice(-DELETION_BINDINGS).map((key) => bound!.has(key) && this.#topology.remove(key, {}, guard)),
+        keys
+          .splice(-DELETION_BINDINGS)
+          .map((key) => bound!.has(key) && this.#topology.remove(key, {}, this.#pinned(key, { origin }))),
       );
     }
     return (await this.#topology.remove(exchangeKey(exchange), { ifUnused }, guard)) !== 'in-use';
   }
 
   /** @returns false if the source or the destination has been deleted meanwhile */
-  async bind(binding: BindingDefinition, guard?: RequestGuard): Promise<boolean> {
+  async bind(binding: BindingDefinition, guard: RequestGuard): Promise<boolean> {
     const { source, destination, routingKey } = binding;
     const value: StoredBinding = {
       vhost: source.vhost,
@@ -207,8 +211,15 @@ export class Exchanges {
     return (await this.#topology.add(entry, guard)) !== undefined;
   }
 
-  async unbind(binding: BindingDefinition, guard?: RequestGuard): Promise<void> {
-    await this.#topology.remove(bindingKey(binding), {}, guard);
+  async unbind(binding: BindingDefinition, guard: RequestGuard): Promise<void> {
+    const key = bindingKey(binding);
+    await this.#topology.remove(key, {}, this.#pinned(key, guard));
+  }
+
+  /** Makes a client's removal spare any entry but the one that this node knows now. */
+  #pinned(key: string, guard: RequestGuard): RequestGuard {
+    if ('fence' in guard || guard.origin === NO_CLIENT) return guard;
+    return { ...guard, ifId: idOfEntry(this.#topology.entry(key)) };
   }
 
   /** The topology's entry for a binding. One that is removed and added again has another entry. */

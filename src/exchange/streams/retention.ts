@@ -2,6 +2,7 @@
  * Keeps the retention of the streams' own topics in step with their arguments and policies. A topic records what was
  * last applied, so a setting that its administrator has changed stays until the stream's arguments or policy change.
  */
+import { NO_CLIENT } from '../../concurrency/change-origin.js';
 import type { TopicSettings, TopicView } from '../../main.js';
 import type { Queue } from '../../queue/main.js';
 import type { Table } from '../format/field-table.js';
@@ -57,7 +58,7 @@ export async function applyRetention(router: Router, stream: Queue): Promise<voi
   const topic = isAdopted(stream) ? undefined : topicOf(cluster.view, stream);
   const wanted = wantedRetention(router, stream);
   if (topic === undefined || topic.properties[APPLIED_PROPERTY] === wanted.properties[APPLIED_PROPERTY]) return;
-  await cluster.alterTopic(topic.name, { ...inheritedBy(topic), ...wanted });
+  await cluster.alterTopic(topic.name, { ...inheritedBy(topic), ...wanted }, { origin: NO_CLIENT });
 }
 
 /** Reads the inherited retention, which an administrator may have overwritten. Null means the built-in default. */

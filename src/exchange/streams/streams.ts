@@ -5,7 +5,7 @@
  * `publish` appends straight to the topic. What is stored through the engine instead (transactions, dead letters, delayed messages,
  * other protocols) expires at once in the stream's queue, and the engine moves it to the topic exactly once, as a dead letter.
  */
-import type { Origin } from '../../concurrency/change-origin.js';
+import { NO_CLIENT, type Origin } from '../../concurrency/change-origin.js';
 import {
   isTransient,
   type Metric,
@@ -101,7 +101,7 @@ export class Streams {
     router.engine.keepInTopics({
       topicOf: (queue) => (isStream(queue) ? topicNameOf(queue) : undefined),
       count: (stream) => this.count(stream, 0),
-      delete: (stream, conditions, origin?: Origin) => this.delete(stream, conditions, undefined, origin),
+      delete: (stream, conditions, origin: Origin = NO_CLIENT) => this.delete(stream, conditions, undefined, origin),
       authorize: (requester, operation, queue) =>
         operation === 'consume'
           ? authorizeReader(requester, router.engine.topology, queue)
@@ -159,14 +159,16 @@ export class Streams {
       const properties = { ...retention.properties, [OWNER_PROPERTY]: stream.name };
       const options = { ...retention, targetReplicas: REPLICAS, maxBatchBytes: cluster.view.maxBatchBytes, properties };
       // The cluster's default may be compaction, which refuses messages without a key.
-      await cluster.createTopic(name, { ...options, cleanup: 'delete' }).catch(unless('TOPIC_EXISTS'));
+      await cluster
+        .createTopic(name, { ...options, cleanup: 'delete' }, { origin: NO_CLIENT })
+        .catch(unless('TOPIC_EXISTS'));
       await cluster.sync();
       await whenLeadersKnown(this.#node, name, FIRST_LEADER_MS);
     }
     const topic = topicOf(cluster.view, stream);
     if (topic === undefined) {
       if (isNew) {
-        await this.#router.engine.delete(stream);
+        await this.#router.engine.delete(stream, {}, NO_CLIENT);
         throw refusal(stream.name, `topic '${name}' was created or deleted at the same time; try again`);
       }
       const state = isAdopted(stream) ? 'has been deleted' : 'was created by somebody else';
@@ -191,7 +193,7 @@ export class Streams {
     queue: Queue,
     conditions: { ifUnused?: boolean; ifEmpty?: boolean },
     requester: Requester | undefined,
-    origin = requester?.origin,
+    origin: Origin,
   ): Promise<number> {
     if (isStream(queue) && requester !== undefined) requireRights(requester, rightsOnTopic('admin', queue));
     const count = await (isStream(queue)
@@ -204,7 +206,7 @@ export class Streams {
   async #deleteStream(
     queue: Queue,
     conditions: { ifUnused?: boolean; ifEmpty?: boolean },
-    origin: Origin | undefined,
+    origin: Origin,
   ): Promise<number> {
     const { engine } = this.#router;
     const topic = await this.#currentTopic(queue);
@@ -217,8 +219,8 @@ export class Streams {
     if (conditions.ifEmpty && count > 0) throw new VarveError('QUEUE_NOT_EMPTY', `${where} is not empty`);
     if (topic !== undefined && !isAdopted(queue))
       await this.#node.cluster.deleteTopic(topic.name, { origin }).catch(unless('UNKNOWN_TOPIC'));
-    // Once the topic is deleted, the stream's queue must be deleted too, even if the client has gone. So `origin` is then left out.
-    await engine.delete(queue, {}, topic === undefined || isAdopted(queue) ? origin : undefined);
+    // Once the topic is deleted, the stream's queue must be deleted too, even if the client has gone.
+    await engine.delete(queue, {}, topic === undefined || isAdopted(queue) ? origin : NO_CLIENT);
     return count;
   }
 

@@ -2,7 +2,7 @@
  * The sender of a request, and their ACL rights. Check a right before looking the resource up, so that a refusal does
  * not reveal whether it exists.
  */
-import type { Origin } from '../../concurrency/change-origin.js';
+import { NO_CLIENT, type Origin } from '../../concurrency/change-origin.js';
 import type { Operation, Resource } from '../../access/access-rules.js';
 import type { FullClientAccess } from '../../access/broker-security.js';
 import { VarveError } from '../../errors/errors.js';
@@ -15,8 +15,8 @@ export class Caller implements Requester {
   readonly access: FullClientAccess;
   /** The user's RabbitMQ tags. */
   readonly tags: readonly string[];
-  /** The request's connection, so that a change can be dropped once its client has gone. Undefined for a GET or a HEAD. */
-  origin: Origin | undefined;
+  /** The request's connection if its closing ends the request: see route-kinds.ts. */
+  origin: Origin = NO_CLIENT;
 
   constructor(name: string | null, access: FullClientAccess, tags: readonly string[] = []) {
     this.name = name;

@@ -2,7 +2,8 @@
  * Checks rights on queues. JMS subscriptions, the brokers' own queues and exclusive queues also need admin on the
  * cluster: ACLs protect the first two under other names, and an exclusive queue belongs to one connection.
  */
-import { refuseSuccessor } from '../../concurrency/change-origin.js';
+import { pinQueue } from '../../queue/administration.js';
+import { NO_CLIENT } from '../../concurrency/change-origin.js';
 import { authorizeReader, rightsOnTopic } from '../../exchange/routing/queue-rights.js';
 import type { Operation, Resource } from '../../access/access-rules.js';
 import { placeOf } from '../../access/queue-names.js';
@@ -37,7 +38,7 @@ export function requireOnQueue(caller: Caller, operation: Operation | 'any', nam
 export async function queueFor({ caller, data }: Call, operation: Operation | 'any', name: string): Promise<Queue> {
   requireOnQueue(caller, operation, name);
   const { topology, shards } = (await data.openQueues()).engine;
-  const atArrival = topology.queue(name)?.id;
+  const requireSame = pinQueue(topology, name);
   await within(data.node, CURRENT_WAIT_MS, 'a majority of the nodes', topology.whenCurrent({}, CURRENT_WAIT_MS));
   const queue = topology.queue(name);
   if (queue === undefined) throw new VarveError('UNKNOWN_QUEUE', `queue ${JSON.stringify(name)} does not exist`);
@@ -47,8 +48,8 @@ export async function queueFor({ caller, data }: Call, operation: Operation | 'a
   if (namesOf(name).kind === 'internal' && (operation === 'produce' || operation === 'admin')) {
     throw new VarveError('INVALID_ARGUMENT', `queue ${JSON.stringify(name)} is internal: only its broker changes it`);
   }
-  if (caller.origin === undefined) return queue;
-  if (operation !== 'produce') refuseSuccessor('queue', name, atArrival, queue.id);
+  if (caller.origin === NO_CLIENT) return queue;
+  if (operation !== 'produce') requireSame();
   await shards.of(queue).handle.confirm(caller.origin);
   return queue;
 }

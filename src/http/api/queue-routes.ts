@@ -126,7 +126,12 @@ export const queueRoutes = {
     async handle({ queue: name, ...conditions }, call) {
       const queue = await queueFor(call, 'admin', name);
       return {
-        deleted: await Streams.of((await call.data.openQueues()).router).delete(queue, conditions, call.caller),
+        deleted: await Streams.of((await call.data.openQueues()).router).delete(
+          queue,
+          conditions,
+          call.caller,
+          call.caller.origin,
+        ),
       };
     },
   },

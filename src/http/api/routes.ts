@@ -1,5 +1,6 @@
 /** Mounts the routes of contract.ts that need a login. */
 import { Hono } from 'hono';
+import { callOf, kindOf } from './route-kinds.js';
 import { accessRoutes } from './access-routes.js';
 import { clientRoutes } from './client-routes.js';
 import type { ClusterData } from './cluster-data.js';
@@ -29,12 +30,13 @@ export function apiRoutes(data: ClusterData): Hono<HttpEnv> {
   for (const [name, handler] of Object.entries(HANDLERS) as [string, Handler<RouteName>][]) {
     const [method, path] = name.split(' ') as [string, string];
     const parse = object<never>(handler.fields as never);
+    const kind = kindOf(method, path);
     app.on(method, path, async (c) => {
+      const call = await callOf(c, data, kind);
       const request = parse(method === 'GET' ? c.req.query() : jsonOf(c, c.var.body), 'request');
       const logged = Object.entries(request).filter(([field]) => !CONTENT.includes(field));
       c.set('audit', !handler.isReadOnly?.(request) && Object.fromEntries(logged));
-      const { caller, idle } = c.var;
-      const response = await handler.handle(request, { caller, idle, data, signal: c.req.raw.signal });
+      const response = await handler.handle(request, call);
       return response instanceof Response ? response : c.json(response as object);
     });
   }

@@ -1,5 +1,4 @@
 /** Topics and their records. */
-import { refuseIfAbandoned } from '../../concurrency/change-origin.js';
 import type { RetryOptions } from '../../cluster/partition/cluster.js';
 import { partitionOfKey } from '../../client/producer/partitioner.js';
 import { unknownTopic } from '../../client/admin/topics.js';
@@ -208,10 +207,9 @@ export const topicRoutes = {
       builder.append(node.environment.now(), key, request.value && bytesOf(request.value), encoded);
       const batch = builder.finish();
       const partition = node.partition(name, index, { forward: true });
-      const { baseOffset } = await retry(node.environment, { ...TIMEOUT, signal: closing }, () => {
-        refuseIfAbandoned(call.caller.origin);
-        return partition.append(batch, TIMEOUT);
-      });
+      const { baseOffset } = await retry(node.environment, { ...TIMEOUT, signal: closing }, () =>
+        partition.append(batch, TIMEOUT),
+      );
       return { partition: index, offset: baseOffset };
     },
   },

@@ -150,10 +150,16 @@ async function apply(plan: Plan, request: Request): Promise<Response> {
   await queuesToChange(request);
   const skipped = [...plan.skipped];
   const run = (part: Partial<Plan>): Promise<void> =>
-    applyDeclarations(data.node, { ...plan, ...part }, ['amqp'], (error) => {
-      if (isTransient(error)) throw error;
-      skipped.push(error.message);
-    });
+    applyDeclarations(
+      data.node,
+      { ...plan, ...part },
+      ['amqp'],
+      (error) => {
+        if (isTransient(error) || error.code === 'CHANGE_FAILED') throw error;
+        skipped.push(error.message);
+      },
+      request.caller.origin,
+    );
   const isPlaced = ({ where, vhost }: { where: string; vhost: string }): boolean => {
     if (!hasVhost(data, vhost)) skipped.push(`${where}: virtual host ${quoted(vhost)} does not exist`);
     return hasVhost(data, vhost);

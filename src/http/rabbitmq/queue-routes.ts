@@ -90,16 +90,16 @@ export const queueRoutes: Routes = {
     return stored(isNew);
   }),
 
-  'DELETE /queues/:vhost/:name': onQueue(async (host, { path: { name }, query }) => {
+  'DELETE /queues/:vhost/:name': onQueue(async (host, { path: { name }, query, caller }) => {
     host.authorize('configure', 'queue', name);
     host.queue(amqpName(new Given(name, 'path')));
     const [ifUnused, ifEmpty] = ['if-unused', 'if-empty'].map((key) => flag(query[key] ?? false, key));
-    await deleteQueue(host, name, { ifUnused: ifUnused!, ifEmpty: ifEmpty! });
+    await deleteQueue(host, name, { ifUnused: ifUnused!, ifEmpty: ifEmpty! }, caller.origin);
     return undefined;
   }),
 
-  'DELETE /queues/:vhost/:name/contents': onQueue(async (host, { path }) => {
-    await purgeQueue(host, path.name);
+  'DELETE /queues/:vhost/:name/contents': onQueue(async (host, { path, caller }) => {
+    await purgeQueue(host, path.name, caller.origin);
     return undefined;
   }),
 };

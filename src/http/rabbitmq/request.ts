@@ -1,6 +1,6 @@
 /** The types of a route of RabbitMQ's management API and of its requests. */
 
-import { refuseSuccessor } from '../../concurrency/change-origin.js';
+import { pinQueue } from '../../queue/administration.js';
 import { DEFAULT_VHOST, qualify } from '../../exchange/routing/names.js';
 import { Owners } from '../../exchange/owners.js';
 import { VirtualHost } from '../../exchange/virtual-host.js';
@@ -82,10 +82,9 @@ export async function queuesToChange({ data, caller }: Call): Promise<OpenQueues
 export function onQueue(handle: (host: VirtualHost, request: Request) => ReturnType<Handler>): Handler {
   return async (request) => {
     const { topology } = (await request.data.openQueues()).engine;
-    const name = qualify(request.path.vhost, request.path.name);
-    const atArrival = topology.queue(name)?.id;
+    const requireSame = pinQueue(topology, qualify(request.path.vhost, request.path.name));
     return inVhost((host) => {
-      refuseSuccessor('queue', request.path.name, atArrival, topology.queue(name)?.id);
+      requireSame();
       return handle(host, request);
     })(request);
   };
@@ -96,7 +95,7 @@ export function inVhost(handle: (host: VirtualHost, request: Request) => ReturnT
   return async (request) => {
     const { caller, data, path } = request;
     const { router } = await queuesToChange(request);
-    const transport = { environment: data.node.environment, access: caller.access, origin: caller.origin };
+    const transport = { environment: data.node.environment, access: caller.access };
     const host = new VirtualHost(path.vhost, caller.name ?? 'guest', router, Owners.of(data.node), transport);
     try {
       return await handle(host, request);

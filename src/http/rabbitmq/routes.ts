@@ -3,6 +3,7 @@
  * is looked up. The routes for ordinary users also check the right on each queue and exchange.
  */
 import { type Context, Hono } from 'hono';
+import { callOf, kindOf } from '../api/route-kinds.js';
 import { DEFAULT_VHOST, qualify } from '../../exchange/routing/names.js';
 import { OPERATIONS } from '../../access/access-rules.js';
 import { Given } from '../../declarations/given.js';
@@ -46,14 +47,15 @@ export function managementRoutes(data: ClusterData): Hono<HttpEnv> {
   const app = new Hono<HttpEnv>();
   for (const [name, handle] of Object.entries({ ...FOR_ADMINS, ...FOR_USERS })) {
     const [method, pattern] = name.split(' ') as [string, string];
+    const kind = kindOf(method, `/api${pattern}`);
     app.on(method, [`/api${pattern}`, `/api${pattern}/`], async (c) => {
-      const { caller } = c.var;
+      const { caller, signal } = await callOf(c, data, kind);
       const [path, query] = [{ ...NO_PATH, ...c.req.param() }, c.req.query()];
       authorize(caller, name, path.vhost);
       if (path.vhost !== '' && !hasVhost(data, path.vhost)) throw new HttpError(404, 'NOT_FOUND', 'vhost_not_found');
       const history = Object.keys(query).find((key) => /_(?:age|incr)$/.test(key));
       if (history !== undefined) throw notImplemented(`${history}: a node keeps no history of its figures`);
-      const result = await handle({ caller, data, signal: c.req.raw.signal, path, query, body: bodyOf(c) });
+      const result = await handle({ caller, data, signal, path, query, body: bodyOf(c) });
       if (result === undefined) return c.body(null, 204);
       if (result instanceof Response) return result;
       if (method !== 'GET') return c.json(result);

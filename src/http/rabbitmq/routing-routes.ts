@@ -65,11 +65,15 @@ export const routingRoutes: Routes = {
     return stored(isNew);
   }),
 
-  'DELETE /exchanges/:vhost/:name': inVhost(async (host, { path, query }) => {
+  'DELETE /exchanges/:vhost/:name': inVhost(async (host, { path, query, caller }) => {
     const exchange = exchangeName(path.name);
     host.authorize('configure', 'exchange', exchange);
     host.exchange(exchange);
-    await deleteExchange(host, { ...DECLARATION, exchange, ifUnused: flag(query['if-unused'] ?? false, 'if-unused') });
+    await deleteExchange(
+      host,
+      { ...DECLARATION, exchange, ifUnused: flag(query['if-unused'] ?? false, 'if-unused') },
+      caller.origin,
+    );
     return undefined;
   }),
 
@@ -114,7 +118,7 @@ export const routingRoutes: Routes = {
       .filter((each) => each.source === source && each.destination === destination && textOf(each.key) === routingKey)
       .map((each) => decodeTable(each.arguments))
       .find((table) => propertiesKey(routingKey, plainTable(table)) === key);
-    await unbind(host, { ...ends, routingKey, arguments: args ?? new Map() });
+    await unbind(host, { ...ends, routingKey, arguments: args ?? new Map() }, request.caller.origin);
     return undefined;
   }),
 };

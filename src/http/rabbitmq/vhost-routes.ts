@@ -1,4 +1,5 @@
 /** Virtual hosts. */
+import { NO_CLIENT } from '../../concurrency/change-origin.js';
 import { decodeTable } from '../../exchange/format/field-table.js';
 import { textOf } from '../../exchange/format/bytes.js';
 import { DEFAULT_VHOST, delayQueueName } from '../../exchange/routing/names.js';
@@ -109,14 +110,19 @@ async function deleteContents(data: ClusterData, vhost: string): Promise<void> {
   const unlessGone = (error: unknown): void => {
     if (!hasCode(error, 'UNKNOWN_QUEUE')) throw error;
   };
-  await Promise.all(queues.map((queue) => Streams.of(router).delete(queue, {}, undefined).catch(unlessGone)));
+  await Promise.all(
+    queues.map((queue) => Streams.of(router).delete(queue, {}, undefined, NO_CLIENT).catch(unlessGone)),
+  );
   const own = exchanges.all([]).filter((exchange) => exchange.vhost === vhost);
-  await Promise.all(own.map((exchange) => exchanges.delete(exchange, false)));
+  await Promise.all(own.map((exchange) => exchanges.delete(exchange, false, NO_CLIENT)));
   // Predeclared exchanges cannot be deleted, so remove the bindings between them explicitly.
   const bindings = [...exchanges.bindings()].filter(({ source }) => source.vhost === vhost);
   await Promise.all(
     bindings.map((each) =>
-      exchanges.unbind({ ...each, routingKey: textOf(each.key), arguments: decodeTable(each.arguments) }),
+      exchanges.unbind(
+        { ...each, routingKey: textOf(each.key), arguments: decodeTable(each.arguments) },
+        { origin: NO_CLIENT },
+      ),
     ),
   );
 }

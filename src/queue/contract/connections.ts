@@ -1,5 +1,5 @@
 /** What the listeners tell the engine about their connections, so that a client that has left or was replaced changes nothing. */
-import type { Origin } from '../../concurrency/change-origin.js';
+import { NO_CLIENT, type Origin } from '../../concurrency/change-origin.js';
 import type { VarveError } from '../../main.js';
 
 /**
@@ -16,12 +16,22 @@ export interface OwnerConnection {
 /** A queue's id, and the number of the client connection that changes the queue's topology entries. See `Topology.fence`. */
 export type Fence = readonly [queue: number, connection: number];
 
-/** The conditions that keep a client's delayed request from undoing later changes. */
-export interface RequestGuard {
-  /** The request is not sent again once this client has gone. */
-  readonly origin?: Origin | undefined;
-  /** The change fails with SESSION_EXPIRED if a later connection has called `Topology.fence` for the queue. */
-  readonly fence?: Fence | undefined;
-  /** The topology's version when the request arrived. A removal keeps an entry that was added after it, and answers 'missing'. */
-  readonly version?: number | undefined;
+/** What keeps a client's delayed change of the topology from undoing later ones. */
+export type RequestGuard =
+  | {
+      /** The change is not sent again once this client has gone. */
+      readonly origin: Origin;
+      /** A removal keeps an entry that is newer than the one with this id, and answers 'missing'. */
+      readonly ifId?: number;
+    }
+  | {
+      /** The change fails with SESSION_EXPIRED if a later connection has called `Topology.fence` for the queue. */
+      readonly fence: Fence;
+    };
+
+export const UNGUARDED: RequestGuard = { origin: NO_CLIENT };
+
+/** The id of a topology entry. It is higher than those of earlier entries with the same key, and that of a missing entry is the lowest. */
+export function idOfEntry(entry: { readonly since?: number | undefined } | undefined): number {
+  return entry === undefined ? -1 : (entry.since ?? 0);
 }

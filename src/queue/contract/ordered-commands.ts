@@ -28,7 +28,7 @@ export class OrderedCommands<Command> {
     this.#environment = environment;
   }
 
-  submit(command: Command, body?: Buffer, origin?: Origin): Promise<unknown> {
+  submit(command: Command, body: Buffer | undefined, origin: Origin): Promise<unknown> {
     if (this.#deferred.size > 0) this.flush();
     this.#lastSubmitted = this.#session.submit(command, body, origin);
     this.#last = this.#lastSubmitted;
@@ -36,7 +36,7 @@ export class OrderedCommands<Command> {
   }
 
   /** @param ask resolves with `[answer]` if the command would change nothing; otherwise the command is submitted */
-  submitIfNeeded(command: Command, ask: () => Promise<unknown>, origin?: Origin): Promise<unknown> {
+  submitIfNeeded(command: Command, ask: () => Promise<unknown>, origin: Origin): Promise<unknown> {
     const earlier = this.idle();
     this.#last = new Promise((resolve) => {
       const timer = this.#environment.after(READ_MS, () => this.flush());

@@ -10,7 +10,7 @@
  * | has ended           | fail, since they are stale      | go to the next session |
  * | gets no answer soon | keep waiting                    | wait behind them       |
  */
-import { type Origin, refuseIfAbandoned } from '../../concurrency/change-origin.js';
+import { NO_CLIENT, type Origin, refuseIfAbandoned } from '../../concurrency/change-origin.js';
 import type { Environment, MachineSession } from '../../main.js';
 
 /**
@@ -19,7 +19,7 @@ import type { Environment, MachineSession } from '../../main.js';
  */
 const PROBE_MS = 5000;
 
-export type Submit<Command> = (command: Command, body?: Buffer, origin?: Origin) => Promise<unknown>;
+export type Submit<Command> = (command: Command, body: Buffer | undefined, origin: Origin) => Promise<unknown>;
 
 type Verdict = 'alive' | 'ended' | 'silent';
 
@@ -51,7 +51,7 @@ export class RenewableSession<Command> {
   }
 
   /** @param origin the command is not sent again once this client has gone, and then fails with CHANGE_FAILED */
-  submit(command: Command, body?: Buffer, origin?: Origin): Promise<unknown> {
+  submit(command: Command, body: Buffer | undefined, origin: Origin): Promise<unknown> {
     const held = this.#held;
     if (held === undefined) return this.#submitNow(command, body, origin);
     // The body is copied, since the caller may reuse its buffer while the command is held back.
@@ -96,7 +96,7 @@ export class RenewableSession<Command> {
   }
 
   readonly #submitNow: Submit<Command> = (command, body, origin) => {
-    if (origin === undefined) return this.#session.submit(command, body);
+    if (origin === NO_CLIENT) return this.#session.submit(command, body);
     const submit = (): Promise<unknown> => this.#session.submitChange(command, origin, body);
     // A change with a `changeId` need not be withdrawn when its client leaves, since the replicated state refuses late copies of it.
     if (origin.changeId !== undefined) return submit();

@@ -1,5 +1,4 @@
 /** The rights that a use of queues needs, and the client that must have them. */
-import type { Origin } from '../../concurrency/change-origin.js';
 import type { FullClientAccess, Operation, Resource } from '../../main.js';
 
 /** An operation on a resource. An *implied* right follows from another one, so only a deny rule takes it away. */
@@ -7,8 +6,6 @@ export type Right = readonly [operation: Operation, resource: Resource, isImplie
 
 /** The client on whose behalf data is read, written or deleted. It may have disconnected. */
 export interface Requester {
-  /** The client's connection. If it is set, a change is dropped once that connection has closed. @internal */
-  readonly origin?: Origin | undefined;
   readonly access: Pick<FullClientAccess, 'allows' | 'isDenied' | 'denialsOf' | 'denied' | 'changed' | 'principal'>;
   /** The error with which the client's protocol reports a missing right. */
   refusal(operation: Operation, resource: Resource): Error;

@@ -435,14 +435,14 @@ export interface Topology {
   /** Adds an entry unless its key exists. @returns the key's entry; undefined if something it refers to is missing */
   add(entry: TopologyEntry): Promise<TopologyEntry | undefined>;
   /** @internal */
-  add(entry: TopologyEntry, guard: RequestGuard | undefined): Promise<TopologyEntry | undefined>;
+  add(entry: TopologyEntry, guard: RequestGuard): Promise<TopologyEntry | undefined>;
   /** Removes an entry and those that refer to it. With `ifUnused`, an entry that is the `parent` of another is kept. */
   remove(key: string, options?: { readonly ifUnused?: boolean }): Promise<'removed' | 'missing' | 'in-use'>;
   /** @internal */
   remove(
     key: string,
     options: { readonly ifUnused?: boolean },
-    guard: RequestGuard | undefined,
+    guard: RequestGuard,
   ): Promise<'removed' | 'missing' | 'in-use'>;
   /**
    * Makes the topology refuse further changes from the queue's earlier client connections. Resolves when this node's copy includes the
@@ -468,13 +468,13 @@ export interface QueueEngine {
   /** Like `delete`, but the deletion is dropped if the client `origin` has gone: see concurrency/change-origin.ts. @internal */
   delete(
     queue: Queue,
-    options?: { readonly ifUnused?: boolean; readonly ifEmpty?: boolean },
-    origin?: Origin,
+    options: { readonly ifUnused?: boolean; readonly ifEmpty?: boolean },
+    origin: Origin,
   ): Promise<number>;
   /** Drops the ready and delayed messages, and dead letters that wait for a target. @returns how many */
   purge(queue: Queue): Promise<number>;
   /** Like `purge`, but the purge is dropped if the client `origin` has gone: see concurrency/change-origin.ts. @internal */
-  purge(queue: Queue, origin?: Origin): Promise<number>;
+  purge(queue: Queue, origin: Origin): Promise<number>;
   /** The counts of a queue. */
   stats(queue: Queue): Promise<QueueStats>;
   /** Like `stats`, but also restarts the queue's `expiresMs`. */
@@ -571,7 +571,7 @@ export interface TopicQueues {
   /** Deletes the queue; called instead of `QueueEngine.delete`. */
   delete(queue: Queue, conditions: { ifUnused: boolean; ifEmpty: boolean }): Promise<number>;
   /** Like `delete`, but the deletion is dropped if the client `origin` has gone: see concurrency/change-origin.ts. @internal */
-  delete(queue: Queue, conditions: { ifUnused: boolean; ifEmpty: boolean }, origin?: Origin): Promise<number>;
+  delete(queue: Queue, conditions: { ifUnused: boolean; ifEmpty: boolean }, origin: Origin): Promise<number>;
   /** Checks the rights beyond that on the queue, such as on its topic. @throws the requester's refusal @internal */
   authorize?(requester: Requester, operation: Operation, queue: Queue): void;
 }

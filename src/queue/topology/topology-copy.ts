@@ -11,12 +11,12 @@ import {
   unlessAborted,
   VarveError,
 } from '../../main.js';
-import type { Origin } from '../../concurrency/change-origin.js';
+import { NO_CLIENT, type Origin } from '../../concurrency/change-origin.js';
 import { supports } from '../../conventions/features.js';
 import { check, FUNCTION } from '../../errors/arguments.js';
 import { checkEntry } from '../contract/arguments.js';
 import { OrderedCommands } from '../contract/ordered-commands.js';
-import type { Fence, RequestGuard } from '../contract/connections.js';
+import { type Fence, type RequestGuard, UNGUARDED } from '../contract/connections.js';
 import { RenewableSession } from '../contract/renewable-session.js';
 import {
   LEASE_MS,
@@ -131,7 +131,7 @@ export class TopologyCopy implements Topology {
     return () => void this.#watchers.delete(watcher);
   }
 
-  async add(entry: TopologyEntry, guard?: RequestGuard): Promise<TopologyEntry | undefined> {
+  async add(entry: TopologyEntry, guard = UNGUARDED): Promise<TopologyEntry | undefined> {
     checkEntry(entry);
     if (this.#memory.isFull && this.entry(entry.key) === undefined) {
       throw new VarveError(
@@ -142,11 +142,7 @@ export class TopologyCopy implements Topology {
     return (await this.#change(['add', entry], guard)) as TopologyEntry | undefined;
   }
 
-  async remove(
-    key: string,
-    { ifUnused = false } = {},
-    guard?: RequestGuard,
-  ): Promise<'removed' | 'missing' | 'in-use'> {
+  async remove(key: string, { ifUnused = false } = {}, guard = UNGUARDED): Promise<'removed' | 'missing' | 'in-use'> {
     return (await this.#change(['remove', key, ifUnused], guard)) as 'removed' | 'missing' | 'in-use';
   }
 
@@ -156,7 +152,7 @@ export class TopologyCopy implements Topology {
    */
   async fence(fence: Fence): Promise<void> {
     if (!this.#hasFences()) return;
-    const { version } = await this.#submit(['fence', fence]);
+    const { version } = await this.#submit(['fence', fence], NO_CLIENT);
     await this.#lifetime.retry('the queue topology', () => this.#catchUp(version));
   }
 
@@ -175,7 +171,7 @@ export class TopologyCopy implements Topology {
     const entries = await this.#pacer.filter(this.entries(), (entry) => entry.queue === queue);
     while (entries.length > DELETION_ENTRIES)
       await Promise.all(
-        entries.splice(-DELETION_ENTRIES).map(({ key }) => this.#change(['remove', key, false, queue])),
+        entries.splice(-DELETION_ENTRIES).map(({ key }) => this.#change(['remove', key, false, queue], UNGUARDED)),
       );
   }
 
@@ -198,16 +194,17 @@ export class TopologyCopy implements Topology {
     if (this.#version < version) throw new VarveError('TIMEOUT', 'this node has not caught up');
   }
 
-  async #change(change: TopologyCommand, guard: RequestGuard = {}): Promise<TopologyAnswer['result']> {
-    const isGuarded = (guard.fence !== undefined || guard.version !== undefined) && this.#hasFences();
-    const command: TopologyCommand = isGuarded ? ['guarded', change, guard.fence, guard.version] : change;
-    const { version, result } = await this.#submit(command, guard.origin);
+  async #change(change: TopologyCommand, guard: RequestGuard): Promise<TopologyAnswer['result']> {
+    const { origin, fence, ifId } = { origin: NO_CLIENT, fence: undefined, ifId: undefined, ...guard };
+    const isGuarded = (fence !== undefined || ifId !== undefined) && this.#hasFences();
+    const command: TopologyCommand = isGuarded ? ['guarded', change, fence, ifId] : change;
+    const { version, result } = await this.#submit(command, origin);
     await this.complete(version);
     return result;
   }
 
   /** @throws VarveError SESSION_EXPIRED if the command is fenced */
-  async #submit(command: TopologyCommand, origin?: Origin): Promise<TopologyAnswer> {
+  async #submit(command: TopologyCommand, origin: Origin): Promise<TopologyAnswer> {
     const commands = this.#openCommands();
     const mayBeRead = this.#session!.renewal === undefined && this.#catalog.resultIfUnchanged(command) !== undefined;
     const answer = (await (mayBeRead

@@ -27,7 +27,7 @@ export type TopologyCommand =
   | readonly ['remove', key: string, ifUnused: boolean, queue?: number]
   /** This command and the next need the feature 'connection-fences'. See `Topology.fence` and `RequestGuard`. */
   | readonly ['fence', fence: Fence]
-  | readonly ['guarded', command: TopologyCommand, fence: Fence | undefined, version: number | undefined];
+  | readonly ['guarded', command: TopologyCommand, fence: Fence | undefined, ifId: number | undefined];
 
 export interface TopologyAnswer {
   readonly version: number;
@@ -58,9 +58,9 @@ export class Catalog {
     if (command[0] === 'fence') return this.#isFenced(command[1]) ? 'fenced' : undefined;
     if (command[0] !== 'guarded')
       return command[0] === 'remove' && !this.entries.has(command[1]) ? 'missing' : undefined;
-    const [, change, fence, version] = command;
+    const [, change, fence, ifId] = command;
     if (fence !== undefined && this.#isFenced(fence)) return 'fenced';
-    const isSuccessor = change[0] === 'remove' && (this.entries.get(change[1])?.since ?? 0) > (version ?? Infinity);
+    const isSuccessor = change[0] === 'remove' && (this.entries.get(change[1])?.since ?? 0) > (ifId ?? Infinity);
     return isSuccessor ? 'missing' : this.resultIfUnchanged(change);
   }
 

@@ -6,7 +6,7 @@ import { routerOf } from '../../../src/brokers/activemq/jms/router.js';
 import { AckType } from '../../../src/brokers/activemq/openwire/commands.js';
 import { decodeProperties, encodeProperties } from '../../../src/brokers/activemq/openwire/properties.js';
 import { listenOpenWire, startOpenWire } from '../../../src/exports/activemq.js';
-import { RequestOrigin } from '../../../src/listener/request-origin.js';
+import { BrokerConnection } from '../../../src/listener/connection.js';
 import { openQueues } from '../../../src/queue/main.js';
 import { Owner } from '../../../src/queue/owner.js';
 import { until } from '../../cluster/harness.js';
@@ -429,7 +429,7 @@ test('only the connection that owns a temporary queue can consume or delete it',
 test('a deletion whose client has given up during a stall is dropped', async () => {
   const client = await connect();
   await fill(client, 'spared', 'a');
-  const givenUp = vi.spyOn(RequestOrigin.prototype, 'hasGivenUp').mockResolvedValueOnce(true);
+  const givenUp = vi.spyOn(BrokerConnection.prototype, 'hasGivenUp').mockResolvedValueOnce(true);
   onTestFinished(() => givenUp.mockRestore());
   const removal = { type: 'DestinationInfo', destination: queue('spared'), operation: 1 };
   await expect(client.request(removal)).rejects.toThrow('the connection is closed');

@@ -4,7 +4,8 @@ import { generate } from 'mqtt-packet';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { type MqttCommand, MqttMachine } from '../../../src/brokers/mqtt/machine.js';
 import { startMqtt } from '../../../src/exports/mqtt.js';
-import { RequestOrigin } from '../../../src/listener/request-origin.js';
+import { BrokerConnection } from '../../../src/listener/connection.js';
+import { HeldUpOrigin } from '../../../src/listener/request-origin.js';
 import { RawMqtt } from '../../clients/mqtt/raw-mqtt.mjs';
 
 const PACKET = new Uint8Array(1);
@@ -93,7 +94,7 @@ test('a device with a session that publishes and closes without waiting loses no
   onTestFinished(() => broker.close());
   const [address] = broker.brokers;
   // On a busy machine, the first connections would count as held up too.
-  const isHeldUp = vi.spyOn(RequestOrigin.prototype, 'isHeldUp', 'get').mockReturnValue(false);
+  const isHeldUp = vi.spyOn(HeldUpOrigin.prototype, 'isHeldUp', 'get').mockReturnValue(false);
   onTestFinished(() => isHeldUp.mockRestore());
   const device = { protocolVersion: 4, clientId: 'device', clean: false };
   const [subscriber, earlier] = [await RawMqtt.open(address), await RawMqtt.open(address, device)];
@@ -101,7 +102,7 @@ test('a device with a session that publishes and closes without waiting loses no
   await earlier.disconnect();
 
   isHeldUp.mockRestore();
-  const hasGivenUp = vi.spyOn(RequestOrigin.prototype, 'hasGivenUp').mockResolvedValue(true);
+  const hasGivenUp = vi.spyOn(BrokerConnection.prototype, 'hasGivenUp').mockResolvedValue(true);
   onTestFinished(() => hasGivenUp.mockRestore());
   const packets = [
     { cmd: 'connect', ...device },

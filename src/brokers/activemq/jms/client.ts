@@ -6,6 +6,7 @@
  * and the connection must be closed, so that a `failover:` client tries another node.
  */
 import { isDeepStrictEqual } from 'node:util';
+import { NO_CLIENT, type Origin as RequestOrigin } from '../../../concurrency/change-origin.js';
 import { type Operation, Pacer, type Resource, VarveError } from '../../../main.js';
 import type { Queue, QueueEngine, QueueOwner, QueueSettings, RemoteClient } from '../../../queue/main.js';
 import { ANONYMOUS_CLIENT } from '../../../queue/contract/remote-client.js';
@@ -180,10 +181,9 @@ export class Client implements Requester {
    * Like `inOrder`, but fails if the client has stopped waiting and closed its socket. The client may have continued on another socket,
    * and `work` would undo what it did there.
    */
-  #unlessGivenUp(work: () => Promise<void>): Promise<void> {
-    const origin = this.#transport.originOfRequest();
+  #unlessGivenUp(origin: RequestOrigin, work: () => Promise<void>): Promise<void> {
     return this.inOrder(async () => {
-      if (await origin.hasGivenUp()) throw new JmsError('IllegalState', 'the connection is closed');
+      if (await this.#transport.hasGivenUp(origin)) throw new JmsError('IllegalState', 'the connection is closed');
       return work();
     });
   }
@@ -208,7 +208,7 @@ export class Client implements Requester {
    * Reserves the client id in the whole cluster, until the connection closes.
    * @param isReconnection the connection had an earlier socket, whose messages and temporary destinations this one takes over
    */
-  claimId(isReconnection = false): Promise<void> {
+  claimId(origin: RequestOrigin, isReconnection = false): Promise<void> {
     const claim = async (): Promise<void> => {
       const name = internalName('client', this.clientId);
       const versionAtStart = this.#engine.topology.version!;
@@ -227,7 +227,7 @@ export class Client implements Requester {
     };
     // A reconnection takes the client id away from the connection's other socket. So it is dropped if the client has given up on this
     // socket: the other socket may then be the one that the client is using.
-    return isReconnection ? this.#unlessGivenUp(claim) : this.inOrder(claim);
+    return isReconnection ? this.#unlessGivenUp(origin, claim) : this.inOrder(claim);
   }
 
   /** Notes that the broker is about to close the connection through no fault of the client, so its deliveries do not count as failed. */
@@ -384,7 +384,7 @@ export class Client implements Requester {
           unwatch();
           retained.release(bytes);
           this.#consumers.delete(consumer);
-          if (own?.owner !== undefined) await this.#engine.delete(own);
+          if (own?.owner !== undefined) await this.#engine.delete(own, {}, NO_CLIENT);
           else if (own !== undefined) this.#activeDurables.delete(own.name);
         },
       });
@@ -432,14 +432,14 @@ export class Client implements Requester {
   }
 
   /** Deletes a durable subscription. Await the `close` of its consumer first. */
-  unsubscribe(durableName: string): Promise<void> {
-    return this.#unlessGivenUp(async () => {
+  unsubscribe(durableName: string, origin: RequestOrigin): Promise<void> {
+    return this.#unlessGivenUp(origin, async () => {
       const queue = this.#engine.topology.queue(this.#durableQueueName(durableName));
       if (queue === undefined) {
         const message = `No durable subscription exists for clientID: ${this.clientId} and subscriptionName: ${durableName}`;
         throw new JmsError('InvalidDestination', message);
       }
-      await this.#deleteDurable(queue);
+      await this.#deleteDurable(queue, origin);
     });
   }
 
@@ -459,8 +459,8 @@ export class Client implements Requester {
   }
 
   /** Deletes a queue that has no consumer, or one of this connection's temporary destinations. */
-  remove(destination: Destination): Promise<void> {
-    return this.#unlessGivenUp(async () => {
+  remove(destination: Destination, origin: RequestOrigin): Promise<void> {
+    return this.#unlessGivenUp(origin, async () => {
       for (const part of partsOf(destination)) {
         this.#authorize('admin', part);
         const queue = this.#engine.topology.queue(queueNameOf(part));
@@ -471,7 +471,7 @@ export class Client implements Requester {
         this.#checkOwner(queue, part);
         await this.#engine.whenReleased?.(queue);
         const wasClaimed = this.#claims.delete(queue.id);
-        await this.#delete(queue, true).catch((error: unknown) => {
+        await this.#delete(queue, true, origin).catch((error: unknown) => {
           if (hasCode(error, 'UNKNOWN_QUEUE')) return;
           if (wasClaimed) this.#claims.add(queue.id);
           if (!hasCode(error, 'QUEUE_IN_USE')) throw error;
@@ -670,8 +670,8 @@ export class Client implements Requester {
     return queue;
   }
 
-  async #delete(queue: Queue, ifUnused = false): Promise<void> {
-    await this.#engine.delete(queue, { ifUnused });
+  async #delete(queue: Queue, ifUnused: boolean, origin: RequestOrigin): Promise<void> {
+    await this.#engine.delete(queue, { ifUnused }, origin);
     if (queue.owner === undefined) this.access.changed?.('deleted', { type: 'queue', name: queue.name });
   }
 
@@ -713,7 +713,7 @@ export class Client implements Requester {
         return true;
       }
       if (isDeepStrictEqual(queue.settings.metadata, metadata)) {
-        await this.#engine.delete(queue).catch(unlessDeleted);
+        await this.#engine.delete(queue, {}, NO_CLIENT).catch(unlessDeleted);
         continue;
       }
       if (queue.id === awaited) return false;
@@ -734,17 +734,17 @@ export class Client implements Requester {
     let queue = await this.#declare(name, settings);
     const stored = subscriptionInfoOf(queue);
     if (!isDeepStrictEqual(stored && { ...stored, topics: topicsOf(stored) }, info)) {
-      await this.#deleteDurable(queue);
+      await this.#deleteDurable(queue, NO_CLIENT);
       queue = await this.#declare(name, settings);
     }
     this.#activeDurables.add(name);
     return queue;
   }
 
-  async #deleteDurable(queue: Queue): Promise<void> {
+  async #deleteDurable(queue: Queue, origin: RequestOrigin): Promise<void> {
     for (const topic of subscriptionInfoOf(queue)?.topics ?? []) this.#authorize('consume', topic);
     this.#checkInactive(queue.name);
-    await this.#delete(queue).catch(unlessDeleted);
+    await this.#delete(queue, false, origin).catch(unlessDeleted);
   }
 
   /** Only this connection needs checking: it owns the client id, so no other can be using the subscription. */

@@ -4,6 +4,8 @@
  * The broker offers neither tight encoding nor the value cache, so every client falls back to what commands.ts reads. A command
  * that is refused gets an exception. One whose outcome is unknown closes the socket: a `failover:` client then repeats it elsewhere.
  */
+import type { Origin } from '../../../concurrency/change-origin.js';
+import { kindOf } from './request-kinds.js';
 import { type Environment, type Node, type Timer, VarveError } from '../../../main.js';
 import type { QuotaKind } from '../../../listener/client-quota.js';
 import type { BrokerConnection, FrameHandler } from '../../../listener/connection.js';
@@ -111,6 +113,7 @@ export class OpenWireConnection implements FrameHandler {
   }
 
   #handle(command: Structure, budget: RequestBudget): Promise<unknown> | undefined {
+    const origin = this.#transport.originOf(kindOf(command));
     switch (command.type) {
       case 'KeepAliveInfo':
         return void (command.responseRequired && this.#send({ type: 'KeepAliveInfo' }));
@@ -125,12 +128,12 @@ export class OpenWireConnection implements FrameHandler {
       case 'ShutdownInfo':
         return void this.#close();
       case 'ConnectionInfo':
-        return this.#connect(command);
+        return this.#connect(command, origin);
       case 'BrokerInfo':
         throw new VarveError('PROTOCOL_ERROR', 'networks of brokers are not supported');
     }
     if (this.#session === undefined) throw new JmsError('IllegalState', 'the connection has not been opened');
-    const work = this.#session.handle(command, budget);
+    const work = this.#session.handle(command, budget, origin);
     if (command.type !== 'RemoveInfo' || command.objectId?.type !== 'ConnectionId') return work;
     return work!.then(() => (this.#session = undefined));
   }
@@ -173,7 +176,7 @@ export class OpenWireConnection implements FrameHandler {
       this.#close(new VarveError('TIMEOUT', 'the client has been silent for too long'));
   }
 
-  async #connect(info: Structure<'ConnectionInfo'>): Promise<void> {
+  async #connect(info: Structure<'ConnectionInfo'>, origin: Origin): Promise<void> {
     if (this.#session !== undefined) throw new JmsError('IllegalState', 'a socket carries one connection');
     if (info.brokerMasterConnector) throw unsupported('a connection of another broker');
     const transport = this.#transport;
@@ -196,7 +199,7 @@ export class OpenWireConnection implements FrameHandler {
         onLost: (error) => this.#close(error),
       });
       // A generated client id is unique and need not be reserved, but a failover client must take it over from its previous socket.
-      if (faultTolerant || clientId?.startsWith('ID:') === false) await client.claimId(info.failoverReconnect);
+      if (faultTolerant || clientId?.startsWith('ID:') === false) await client.claimId(origin, info.failoverReconnect);
       if (transport.closed) return await client.close();
       this.#session = new Session(
         client,

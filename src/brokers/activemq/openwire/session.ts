@@ -3,6 +3,7 @@
  * need no state here, except for a producer's window. If handling a command returns a promise, the response is sent
  * when it settles.
  */
+import type { Origin as RequestOrigin } from '../../../concurrency/change-origin.js';
 import { SequenceMap } from '../../../queue/contract/sequence-map.js';
 import type { RequestBudget } from '../../../listener/request-budget.js';
 import type { Client } from '../jms/client.js';
@@ -73,7 +74,7 @@ export class Session {
   }
 
   /** @throws JmsError; VarveError PROTOCOL_ERROR */
-  handle(command: Structure, budget: RequestBudget): Promise<unknown> | undefined {
+  handle(command: Structure, budget: RequestBudget, client: RequestOrigin): Promise<unknown> | undefined {
     if ('groupId' in command) return this.#produce(command, budget);
     switch (command.type) {
       case 'MessageAck':
@@ -97,14 +98,14 @@ export class Session {
       case 'DestinationInfo': {
         const destination = destinationIn(command.destination);
         if (command.operation === DestinationOperation.Add) return this.client.create(destination);
-        if (command.operation === DestinationOperation.Remove) return this.client.remove(destination);
+        if (command.operation === DestinationOperation.Remove) return this.client.remove(destination, client);
         throw unsupported(`destination operation ${command.operation}`);
       }
       case 'RemoveSubscriptionInfo':
         if ((command.clientId ?? this.client.clientId) !== this.client.clientId) {
           throw unsupported('deleting the subscription of another client id');
         }
-        return this.client.unsubscribe(command.subscriptionName ?? '');
+        return this.client.unsubscribe(command.subscriptionName ?? '', client);
       case 'RemoveInfo':
         return this.#remove(command);
       default:

@@ -1,4 +1,5 @@
 /** What a STOMP client does after its login: sends, subscriptions, acknowledgements and transactions, on one JMS connection. */
+import type { Origin, RequestKind } from '../../../concurrency/change-origin.js';
 import { VarveError } from '../../../main.js';
 import type { BrokerConnection } from '../../../listener/connection.js';
 import type { RequestBudget } from '../../../listener/request-budget.js';
@@ -29,6 +30,18 @@ interface Subscription {
   consumer: Consumer | undefined;
 }
 
+/** UNSUBSCRIBE can delete a durable subscription. */
+const REQUEST_KINDS: Readonly<Record<string, RequestKind>> = {
+  SEND: 'adds',
+  SUBSCRIBE: 'adds',
+  UNSUBSCRIBE: 'undoes',
+  ACK: 'adds',
+  NACK: 'adds',
+  BEGIN: 'adds',
+  COMMIT: 'adds',
+  ABORT: 'adds',
+};
+
 export class Session {
   readonly client: Client;
   readonly #transport: BrokerConnection;
@@ -52,13 +65,15 @@ export class Session {
   async handle(frame: Frame, budget: RequestBudget): Promise<AfterReceipt | undefined> {
     const { command, headers } = frame;
     this.#names.forgetUncreated();
+    if (!Object.hasOwn(REQUEST_KINDS, command))
+      throw new VarveError('PROTOCOL_ERROR', `Unknown STOMP action: ${command}`);
+    const origin = this.#transport.originOf(REQUEST_KINDS[command]!);
     if (command === 'SUBSCRIBE') return this.#subscribe(headers);
     if (command === 'SEND') await this.#send(frame, budget);
     else if (command === 'ACK' || command === 'NACK') await this.#acknowledge(command, headers);
-    else if (command === 'UNSUBSCRIBE') await this.#unsubscribe(headers);
+    else if (command === 'UNSUBSCRIBE') await this.#unsubscribe(headers, origin);
     else if (command === 'BEGIN') this.#begin(headers);
     else if (command === 'COMMIT' || command === 'ABORT') await this.#end(command, headers, budget);
-    else throw new VarveError('PROTOCOL_ERROR', `Unknown STOMP action: ${command}`);
     return undefined;
   }
 
@@ -147,9 +162,9 @@ export class Session {
   }
 
   /** As in ActiveMQ, an UNSUBSCRIBE that names a durable subscription deletes it, or fails if it has a consumer. */
-  #unsubscribe(headers: Headers): Promise<void> {
+  #unsubscribe(headers: Headers, origin: Origin): Promise<void> {
     const durableName = headers.get(DURABLE_NAME);
-    if (durableName !== undefined) return this.client.unsubscribe(durableName);
+    if (durableName !== undefined) return this.client.unsubscribe(durableName, origin);
     const name = this.#version === '1.0' && !headers.has('id') && splitOptions(required(headers, 'destination'))[0];
     const number =
       name === false

@@ -2,7 +2,7 @@
  * One channel. Its commands take effect in order: while one waits for the cluster, later ones wait behind it, and other channels
  * go on. Publishes and settlements do not wait, since the engine keeps their order.
  */
-import type { Origin } from '../../../concurrency/change-origin.js';
+import { NO_CLIENT, type Origin } from '../../../concurrency/change-origin.js';
 import { AmqpError } from '../../../exchange/format/errors.js';
 import { type Frame, FrameType } from '../protocol/frames.js';
 import { type Arguments, decodeMethod, idsOf, type Method, type MethodName } from '../protocol/methods.js';
@@ -21,7 +21,7 @@ import {
   purgeQueue,
   unbind,
 } from '../../../exchange/declarations.js';
-import { endsWithClient, pinTarget } from './late-requests.js';
+import { kindOf, pinTarget } from './late-requests.js';
 import type { Content } from './link.js';
 import { publish } from './publishing.js';
 import { Transaction } from './transaction.js';
@@ -282,15 +282,15 @@ export class Channel {
 
   /** Returns the step that executes a method. Call it when the method arrives, so that a late one can be dropped: see late-requests.ts. */
   #stepOf(method: Method): Step {
-    if (!endsWithClient(method)) return () => this.#execute(method);
-    const origin = this.connection.originOfRequest();
+    const origin = this.connection.originOf(kindOf(method));
+    if (origin === NO_CLIENT) return () => this.#execute(method, origin);
     const checkTarget = pinTarget(this.host, method, this.#lastQueue);
     const run = async (): Promise<void> => {
       checkTarget();
       await this.#execute(method, origin);
     };
     const runIfAwaited = async (): Promise<void> => {
-      if (!(await origin.hasGivenUp())) await this.#guarded(method.name, run)();
+      if (!(await this.connection.hasGivenUp(origin))) await this.#guarded(method.name, run)();
     };
     // Errors are ignored once the client has given up. They would close the connection, and so drop the messages that the client published
     // after this method.
@@ -300,7 +300,7 @@ export class Channel {
     return () => (origin.isHeldUp ? runIfAwaited() : run()).catch(unlessGivenUp);
   }
 
-  #execute(method: Method, origin?: Origin): void | Promise<void> {
+  #execute(method: Method, origin: Origin): void | Promise<void> {
     const { consumers } = this;
     switch (method.name) {
       case 'basic.ack':
@@ -331,15 +331,15 @@ export class Channel {
   }
 
   /** Handles a method that is answered with its `-ok`. @returns the arguments of that reply */
-  async #call(method: Method, origin: Origin | undefined): Promise<unknown> {
+  async #call(method: Method, origin: Origin): Promise<unknown> {
     const { host } = this;
     switch (method.name) {
       case 'exchange.declare':
-        return declareExchange(host, method, origin);
+        return declareExchange(host, method);
       case 'exchange.delete':
         return deleteExchange(host, method, origin);
       case 'exchange.bind':
-        return bind(host, { ...method, kind: 'exchange' }, origin);
+        return bind(host, { ...method, kind: 'exchange' });
       case 'exchange.unbind':
         return unbind(host, { ...method, kind: 'exchange' }, origin);
       case 'queue.declare': {
@@ -348,7 +348,7 @@ export class Channel {
         return declared;
       }
       case 'queue.bind':
-        return bind(host, this.#queueBinding(method), origin);
+        return bind(host, this.#queueBinding(method));
       case 'queue.unbind':
         return unbind(host, this.#queueBinding(method), origin);
       case 'queue.purge':

@@ -16,7 +16,7 @@ import {
 } from '../../../main.js';
 import type { ClientQuota, QuotaKind } from '../../../listener/client-quota.js';
 import type { BrokerConnection, FrameHandler } from '../../../listener/connection.js';
-import type { RequestOrigin } from '../../../listener/request-origin.js';
+import type { Origin, RequestKind } from '../../../concurrency/change-origin.js';
 import { AmqpError, REPLY_CODES } from '../../../exchange/format/errors.js';
 import {
   decodeFrame,
@@ -133,8 +133,12 @@ export class AmqpConnection implements FrameHandler {
     return this.#transport.quota;
   }
 
-  originOfRequest(): RequestOrigin {
-    return this.#transport.originOfRequest();
+  originOf(kind: RequestKind): Origin {
+    return this.#transport.originOf(kind);
+  }
+
+  hasGivenUp(origin: Origin): Promise<boolean> {
+    return this.#transport.hasGivenUp(origin);
   }
 
   /** A message whose frames have begun to arrive is read to its end regardless of quotas, so that its memory is released. */

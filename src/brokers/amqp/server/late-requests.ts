@@ -1,49 +1,71 @@
-/**
- * Keeps an AMQP request that was delayed in this node from undoing what its client did afterwards. AMQP has no request ids, and refers to
- * queues and exchanges by names, which can be reused. So there are two rules:
- *
- * - A request whose client has given up is dropped.
- * - A destructive request applies to the object that existed when the request arrived. If the node's topology was out of date then, and the
- *   name has come to mean another object, the node cannot know which one the client meant. It closes the connection, and changes nothing.
- */
+/** Keeps an AMQP request that was delayed in this node from undoing what its client did afterwards: docs/internals/stalls.md. */
+import { pinId, type RequestKind } from '../../../concurrency/change-origin.js';
 import { AmqpError } from '../../../exchange/format/errors.js';
 import { qualify, withoutLineBreaks } from '../../../exchange/routing/names.js';
 import type { VirtualHost } from '../../../exchange/virtual-host.js';
 import type { Method, MethodName } from '../protocol/methods.js';
 
-/** The methods that can remove something. `basic.get` and `basic.consume` do so if their messages need no acknowledgement. */
-const DESTRUCTIVE: ReadonlySet<MethodName> = new Set<MethodName>([
-  ...(['queue.delete', 'queue.purge', 'queue.unbind', 'exchange.delete', 'exchange.unbind'] as const),
-  ...(['basic.get', 'basic.consume'] as const),
-]);
-const CONSTRUCTIVE: ReadonlySet<MethodName> = new Set<MethodName>([
-  ...(['queue.declare', 'queue.bind', 'exchange.declare', 'exchange.bind'] as const),
-]);
+type ChannelRequest = Exclude<
+  MethodName,
+  `connection.${string}` | `${string}-ok` | `basic.${'return' | 'deliver' | 'get-empty'}`
+>;
 
-/**
- * Whether a method is dropped if its client has given up. A declaration or binding with `noWait` is not, since the messages that the
- * client has sent after it may need it.
- */
-export function endsWithClient(method: Method): boolean {
-  return DESTRUCTIVE.has(method.name) || (CONSTRUCTIVE.has(method.name) && !('noWait' in method && method.noWait));
+const REQUEST_KINDS: Readonly<Record<ChannelRequest, RequestKind>> = {
+  'basic.publish': 'adds',
+  'exchange.declare': 'adds',
+  'exchange.bind': 'adds',
+  'queue.declare': 'adds',
+  'queue.bind': 'adds',
+  'exchange.delete': 'undoes',
+  'exchange.unbind': 'undoes',
+  'queue.delete': 'undoes',
+  'queue.purge': 'undoes',
+  'queue.unbind': 'undoes',
+  // These two remove messages that need no acknowledgement.
+  'basic.get': 'undoes',
+  'basic.consume': 'undoes',
+  // The rest concern only the channel, and the deliveries that the channel still holds.
+  'access.request': 'adds',
+  'basic.ack': 'adds',
+  'basic.cancel': 'adds',
+  'basic.nack': 'adds',
+  'basic.qos': 'adds',
+  'basic.recover': 'adds',
+  'basic.recover-async': 'adds',
+  'basic.reject': 'adds',
+  'channel.close': 'adds',
+  'channel.flow': 'adds',
+  'channel.open': 'adds',
+  'confirm.select': 'adds',
+  'tx.commit': 'adds',
+  'tx.rollback': 'adds',
+  'tx.select': 'adds',
+};
+const ABSENT = {};
+
+/** A method that is no request changes nothing: the channel ignores or refuses it. */
+export function kindOf({ name }: Method): RequestKind {
+  return REQUEST_KINDS[name as ChannelRequest] ?? 'adds';
 }
 
 /**
- * Remembers which queue, exchange or binding a request names at its arrival.
+ * `pinId` for the queue, exchange or binding that a request names. A listener serves only with a current topology, so it also knows that a
+ * target is absent.
  * @param lastQueue the queue that an empty name stands for
- * @returns a function to call right before the request runs. It throws AmqpError CONNECTION_FORCED if this node's topology was out of date
- * meanwhile, and the name now means another object
+ * @returns a function to call right before the request runs. It throws AmqpError CONNECTION_FORCED
  */
 export function pinTarget(host: VirtualHost, method: Method, lastQueue: string): () => void {
   const { topology } = host.engine;
   const { leaseCount } = topology;
-  const pinned = targetOf(host, method, lastQueue);
+  const idOf = (): object | undefined => targetOf(host, method, lastQueue);
+  const requireSame = pinId(`the object of ${method.name}`, idOf, idOf() ?? ABSENT);
   return () => {
-    // If this node's topology has been current throughout, a different object is no error: a concurrent request has created it, such as an
-    // earlier one of this channel.
-    if (topology.leaseCount === leaseCount || (targetOf(host, method, lastQueue) ?? pinned) === pinned) return;
-    const detail = `${method.name} was not executed: its object was created while this node was cut off from the cluster`;
-    throw new AmqpError('CONNECTION_FORCED', detail);
+    try {
+      // While this node's topology is current, another target comes from a concurrent request, such as an earlier one of this channel.
+      if (topology.leaseCount !== leaseCount) requireSame();
+    } catch (error) {
+      throw new AmqpError('CONNECTION_FORCED', (error as Error).message);
+    }
   };
 }
 

@@ -204,10 +204,10 @@ async function apply(
   topic: string,
   changes: TopicChanges,
   { node }: RequestContext,
-  options: RetryOptions,
+  whileAwaited: RetryOptions,
 ): Promise<void> {
   const { properties = {}, ...settings } = changes;
   if (Object.keys(properties).length + Object.keys(settings).length === 0) return;
   if (topic === CONFIG_STORE) await new CoordinatorTopic(node, GROUP_TOPIC).ensure();
-  await node.cluster.alterTopic(topic, changes, options);
+  await node.cluster.alterTopic(topic, changes, whileAwaited);
 }

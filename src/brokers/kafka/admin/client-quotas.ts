@@ -56,9 +56,7 @@ const alter: Handler<typeof AlterClientQuotas> = async ({ entries, validateOnly 
   const twice = repeated(checked.flatMap(({ key }) => key ?? []));
   const changes = checked.flatMap(({ change, key }) => (change === undefined || twice.has(key!) ? [] : change));
   const by = context.connection.transport.access;
-  const stored = await outcomeOf(() =>
-    quotas.change(validateOnly ? [] : changes, { by, origin: context.connection.transport }),
-  );
+  const stored = await outcomeOf(() => quotas.change(validateOnly ? [] : changes, { by, origin: context.origin }));
   const duplicate = await outcomeOf(() => Promise.reject(invalid('The request names this entity more than once.')));
   return {
     entries: checked.map(({ key, errorCode, errorMessage }, i) => ({

@@ -77,14 +77,14 @@ async function electPreferred(
   { node }: RequestContext,
   topic: string,
   index: number,
-  options: RetryOptions,
+  whileAwaited: RetryOptions,
 ): Promise<void> {
   const { leader, replicas, inSyncReplicas } = stateOf(node.cluster.view, topic, index);
   const preferred = replicas[0]!;
   if (leader === preferred) throw new KafkaError('ELECTION_NOT_NEEDED', 'The preferred replica leads already.');
   if (!inSyncReplicas.includes(preferred))
     throw new KafkaError('PREFERRED_LEADER_NOT_AVAILABLE', `The preferred replica, ${preferred}, is not in sync.`);
-  await node.cluster.transferLeadership(topic, index, preferred, options).catch((error: unknown) => {
+  await node.cluster.transferLeadership(topic, index, preferred, whileAwaited).catch((error: unknown) => {
     const hasFailed = error instanceof VarveError && error.code === 'CHANGE_FAILED';
     throw hasFailed ? new KafkaError('PREFERRED_LEADER_NOT_AVAILABLE', error.message) : error;
   });
@@ -94,11 +94,11 @@ async function electUnclean(
   { node }: RequestContext,
   topic: string,
   index: number,
-  options: RetryOptions,
+  whileAwaited: RetryOptions,
 ): Promise<void> {
   if (stateOf(node.cluster.view, topic, index).leader !== 0)
     throw new KafkaError('ELECTION_NOT_NEEDED', 'The partition has a leader.');
-  await node.cluster.electUnclean(topic, index, options).catch((error: unknown) => {
+  await node.cluster.electUnclean(topic, index, whileAwaited).catch((error: unknown) => {
     const lacksQuorum = error instanceof VarveError && error.code === 'NOT_ENOUGH_NODES';
     throw lacksQuorum ? new KafkaError('ELIGIBLE_LEADERS_NOT_AVAILABLE', error.message) : error;
   });

@@ -14,12 +14,12 @@ export interface Outcome {
 
 /**
  * Sets one deadline for all items of a request.
- * @returns a function that gives an item's retry options: the time left, and the client's connection, whose closing ends the retries
+ * @returns a function that gives an item's retry options: the time left, and the request's origin, whose leaving ends the retries
  */
-export function deadlineOf({ node, connection }: RequestContext, timeoutMs = 0): () => RetryOptions {
+export function deadlineOf({ node, origin }: RequestContext, timeoutMs = 0): () => RetryOptions {
   const { environment } = node;
   const end = environment.monotonic() + (timeoutMs > 0 ? timeoutMs : DEFAULT_TIMEOUT_MS);
-  return () => ({ timeoutMs: Math.max(1, Math.ceil(end - environment.monotonic())), origin: connection.transport });
+  return () => ({ timeoutMs: Math.max(1, Math.ceil(end - environment.monotonic())), origin });
 }
 
 /** The error fields for one item of a request, with the result of `work` if that succeeds. */

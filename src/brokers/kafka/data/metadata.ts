@@ -121,7 +121,7 @@ async function createMissing(request: Request, context: RequestContext): Promise
           ...topicOptionsFor(new Map(), view.maxBatchBytes, defaultConfigsOf(view)),
           partitions: broker.options.defaultPartitions,
         },
-        { timeoutMs: WAIT_MS, origin: context.connection.transport },
+        { timeoutMs: WAIT_MS, origin: context.origin },
       );
       context.connection.transport.access.changed?.('created', { type: 'topic', name });
     } catch (error) {

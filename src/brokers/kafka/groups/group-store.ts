@@ -1,5 +1,5 @@
 /** Kafka's groups for `varve group` and the lag metric. Any node serves these calls, by forwarding them to the coordinators. */
-import type { Origin } from '../../../concurrency/change-origin.js';
+import { NO_CLIENT, type Origin } from '../../../concurrency/change-origin.js';
 import { type GroupOffset, type GroupStore, type MachineHandle, type Node, VarveError } from '../../../main.js';
 import { CoordinatorTopic, coordinatorsAdded, GROUP_TOPIC } from '../coordinator/coordinator-topic.js';
 import { storedTopic } from '../../../topic-access/stored-topic.js';
@@ -33,7 +33,7 @@ export class KafkaGroupStore implements GroupStore {
     return this.#named((rows ?? []) as OffsetRow[]);
   }
 
-  async commit(group: string, offsets: readonly GroupOffset[], origin?: Origin): Promise<void> {
+  async commit(group: string, offsets: readonly GroupOffset[], origin = NO_CLIENT): Promise<void> {
     if (!fitsString(group)) {
       throw new VarveError(
         'INVALID_ARGUMENT',
@@ -65,7 +65,7 @@ export class KafkaGroupStore implements GroupStore {
     );
   }
 
-  async delete(group: string, origin?: Origin): Promise<void> {
+  async delete(group: string, origin = NO_CLIENT): Promise<void> {
     await this.#submit(group, { type: 'delete-group', group: await this.#storedId(group) }, origin);
   }
 
@@ -91,7 +91,7 @@ export class KafkaGroupStore implements GroupStore {
     return ids.includes(name) ? name : (ids.find((id) => shortName(id) === name) ?? name);
   }
 
-  async #submit(group: string, command: GroupCommand, origin: Origin | undefined): Promise<void> {
+  async #submit(group: string, command: GroupCommand, origin: Origin): Promise<void> {
     const answer = await (await this.#handle(group))?.submitChange(command, origin);
     if (answer === Errors.NOT_COORDINATOR) throw coordinatorsAdded();
     if (answer === Errors.GROUP_ID_NOT_FOUND && command.type === 'commit')

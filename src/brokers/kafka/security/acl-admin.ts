@@ -110,8 +110,9 @@ function take(
   });
 }
 
-export function store(changes: readonly AccessChange[], { node, connection }: RequestContext): Promise<Outcome> {
-  return outcomeOf(() =>
-    node.access.change(changes, { by: connection.transport.access, origin: connection.transport }),
-  );
+export function store(
+  changes: readonly AccessChange[],
+  { node, connection, origin }: RequestContext,
+): Promise<Outcome> {
+  return outcomeOf(() => node.access.change(changes, { by: connection.transport.access, origin }));
 }

@@ -1,5 +1,7 @@
 /** One node's Kafka listener: the table of handlers, and ApiVersions, which reports it. See contract.ts. */
 import { setMaxListeners } from 'node:events';
+import { REQUEST_KINDS } from './request-kinds.js';
+import type { RequestKind } from '../../../concurrency/change-origin.js';
 import type { Address, Node } from '../../../main.js';
 import { ApiVersions } from '../protocol/apis/cluster.js';
 import { Errors } from '../protocol/errors.js';
@@ -11,6 +13,7 @@ export interface Route extends HandlerOptions<Api> {
   readonly api: Api;
   readonly versions: VersionRange;
   readonly handler: Handler<Api>;
+  readonly kind: RequestKind;
 }
 
 /** What Kafka accepts as the name or version of a client's software (KIP-511). */
@@ -41,7 +44,9 @@ export class KafkaBroker implements Broker {
   handle<A extends Api>(api: A, versions: VersionRange, handler: Handler<A>, options: HandlerOptions<A> = {}): void {
     if (this.routes.has(api.key)) throw new TypeError(`${api.name} has a handler already`);
     if (versions[1] > api.versions[1]) throw new TypeError(`${api.name} has no version ${versions[1]}`);
-    this.routes.set(api.key, { api, versions, handler, ...options } as unknown as Route);
+    const kind = REQUEST_KINDS.get(api.name);
+    if (kind === undefined) throw new TypeError(`${api.name} has no kind: add it to server/request-kinds.ts`);
+    this.routes.set(api.key, { api, versions, handler, kind, ...options } as unknown as Route);
   }
 
   service<T>(create: (broker: Broker) => T): T {

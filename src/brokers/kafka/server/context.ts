@@ -1,9 +1,10 @@
 /** What a handler knows of its request. */
+import type { Origin } from '../../../concurrency/change-origin.js';
 import type { Node } from '../../../main.js';
 import type { RequestBudget } from '../../../listener/request-budget.js';
 import type { RequestHeader } from '../protocol/frames.js';
 import type { Api } from '../protocol/schema.js';
-import type { KafkaBroker } from './broker.js';
+import type { KafkaBroker, Route } from './broker.js';
 import type { AclOperation, ClientConnection, RequestContext, ResourceType } from './contract.js';
 
 /** The maximum number of a request's items that are processed concurrently. */
@@ -40,6 +41,7 @@ export class Context implements RequestContext {
   readonly broker: KafkaBroker;
   readonly node: Node;
   readonly connection: PipelinedConnection;
+  readonly origin: Origin;
   readonly api: Api;
   readonly version: number;
   readonly clientId: string;
@@ -49,12 +51,13 @@ export class Context implements RequestContext {
     broker: KafkaBroker,
     connection: PipelinedConnection,
     budget: RequestBudget,
-    api: Api,
+    { api, kind }: Route,
     { version, clientId }: RequestHeader,
   ) {
     this.broker = broker;
     this.node = broker.node;
     this.connection = connection;
+    this.origin = connection.transport.originOf(kind);
     this.api = api;
     this.version = version;
     this.clientId = clientId ?? '';

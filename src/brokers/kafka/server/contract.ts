@@ -17,6 +17,7 @@
  * A handler gets a deduplicated request (../protocol/repeats.ts) whose elements are already charged to its budget. It
  * iterates over them with `context.map`, and charges `context.budget` for any work that grows with the stored state.
  */
+import type { Origin } from '../../../concurrency/change-origin.js';
 import type { Address, BatchHeader, MachineFactory, MachineKind, Node, Partition } from '../../../main.js';
 import type { QuotaKind } from '../../../listener/client-quota.js';
 import type { BrokerConnection } from '../../../listener/connection.js';
@@ -101,6 +102,8 @@ export interface RequestContext {
   /** The name of the listener that received the request. Responses advertise only that listener's addresses. */
   readonly listener: string;
   readonly connection: ClientConnection;
+  /** The client, if its leaving ends this request: see request-kinds.ts. Pass it to each change. */
+  readonly origin: Origin;
   readonly budget: RequestBudget;
   /** Like `Promise.all(items.map(work))`, but runs a few at a time, and serves other clients in between. */
   map<Item, Result>(items: readonly Item[], work: (item: Item) => Result | Promise<Result>): Promise<Result[]>;
@@ -138,7 +141,7 @@ export interface Hooks {
   /** Called when `RequestContext.allowed` refuses an operation. */
   denied?(context: RequestContext, operation: AclOperation, resourceType: ResourceType, name: string): void;
   /** Called by DeleteGroups before it removes an empty share group. */
-  deleteShareState?(groupId: string): Promise<void>;
+  deleteShareState?(groupId: string, origin: Origin): Promise<void>;
   /**
    * Called by Produce before it appends a batch that has a producer id, on the partition's leader (KIP-890). Return undefined to
    * have it appended at once, with nothing in between. Or return a promise: the connection's later requests wait for it, and the

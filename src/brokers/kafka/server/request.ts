@@ -63,7 +63,7 @@ export async function serveRequest(
       apiKeys: broker.apiKeys,
     });
   }
-  const context = new Context(broker, connection, budget, api, header);
+  const context = new Context(broker, connection, budget, route, header);
   if (!broker.hooks.admits(context)) throw new VarveError('AUTHENTICATION_FAILED', `${api.name} before authentication`);
   const { quota } = connection.transport;
   // Until its first request other than ApiVersions or SASL, a client may still log in as another user.

@@ -19,8 +19,8 @@ export const shareGroups: Family = {
     broker.handle(apis.DescribeShareGroupOffsets, [0, 1], describeShareGroupOffsets);
     broker.handle(apis.AlterShareGroupOffsets, [0, 0], alterShareGroupOffsets);
     broker.handle(apis.DeleteShareGroupOffsets, [0, 0], deleteShareGroupOffsets);
-    broker.hooks.deleteShareState = (groupId) =>
-      shares.delete(groupId).catch((error: unknown) => {
+    broker.hooks.deleteShareState = (groupId, origin) =>
+      shares.delete(groupId, undefined, origin).catch((error: unknown) => {
         throw coordinatorError(error);
       });
     broker.feature('share.version', 1);

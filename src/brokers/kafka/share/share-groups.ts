@@ -1,5 +1,5 @@
 /** What the handlers of share groups have in common: the shared state, the group configs, and the view for `varve group`. */
-import type { Origin } from '../../../concurrency/change-origin.js';
+import { NO_CLIENT, type Origin } from '../../../concurrency/change-origin.js';
 import { FEATURES, supports } from '../../../conventions/features.js';
 import { type ClusterView, type GroupStore, type Node, VarveError } from '../../../main.js';
 import { Shares, type Start } from '../../../share/main.js';
@@ -80,10 +80,7 @@ export async function startOf(node: Node, groupId: string): Promise<Start> {
 /** The `GroupStore` of share groups, which combines members from the coordinator with progress from `shares`. */
 function storeOf(node: Node, shares: Shares): GroupStore {
   const coordinators = new CoordinatorTopic<GroupMachine>(node, GROUP_TOPIC);
-  const submit = async (
-    command: GroupCommand & { readonly group: string },
-    origin: Origin | undefined,
-  ): Promise<void> => {
+  const submit = async (command: GroupCommand & { readonly group: string }, origin: Origin): Promise<void> => {
     const { group } = command;
     if (!supports(node.cluster.view.featureLevel, 'share-groups'))
       throw new VarveError('UNSUPPORTED_VERSION', `share groups need feature level ${FEATURES['share-groups']}`);
@@ -111,11 +108,11 @@ function storeOf(node: Node, shares: Shares): GroupStore {
       const lists = await Promise.all(indexes.map(registered));
       return [...new Set([...started, ...lists.flat()])];
     },
-    async commit(group, offsets, origin?: Origin) {
+    async commit(group, offsets, origin: Origin = NO_CLIENT) {
       await submit({ type: 'share-create', group }, origin);
       await store.commit(group, offsets, origin);
     },
-    async delete(group, origin?: Origin) {
+    async delete(group, origin: Origin = NO_CLIENT) {
       // The group may be in a partition that this node does not know yet.
       await node.cluster.sync();
       if (coordinators.exists && (await registered(await coordinators.locate(group))).includes(group))

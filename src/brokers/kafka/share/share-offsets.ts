@@ -92,7 +92,7 @@ export const alterShareGroupOffsets: Handler<typeof AlterShareGroupOffsets> = as
     return { topicName, topicId, partitions: results };
   });
   await sharesOf(context.node)
-    .reset(groupId, [...offsets.values()], context.connection.transport)
+    .reset(groupId, [...offsets.values()], context.origin)
     .catch(rethrow);
   return { responses };
 };
@@ -113,7 +113,7 @@ export const deleteShareGroupOffsets: Handler<typeof DeleteShareGroupOffsets> = 
       const { topicId } = readableTopic(context, topicName);
       if (!started.has(topicName))
         throw new KafkaError('UNKNOWN_TOPIC_OR_PARTITION', 'the group has no offsets in this topic');
-      await shares.delete(groupId, topicName, context.connection.transport).catch(rethrow);
+      await shares.delete(groupId, topicName, context.origin).catch(rethrow);
       return { topicName, topicId };
     } catch (error) {
       return { topicName, ...errorFieldsOf(error) };

@@ -1,5 +1,5 @@
 /** What the gRPC connections of a listener share. */
-import type { Origin } from '../../../concurrency/change-origin.js';
+import { NO_CLIENT, type Origin } from '../../../concurrency/change-origin.js';
 import { type Channel, type MemberActivity, type Metric, sleep, VarveError } from '../../../main.js';
 import { Shares } from '../../../share/main.js';
 import type { BrokerConnection } from '../../../listener/connection.js';
@@ -39,7 +39,7 @@ export class Service {
     const store = this.shares.store((group) => this.#isInUse(group));
     broker.grpcGroups = {
       ...store,
-      commit: (group, offsets, origin?: Origin) => this.shares.reset(group, offsets, origin),
+      commit: (group, offsets, origin: Origin = NO_CLIENT) => this.shares.reset(group, offsets, origin),
     };
     this.#cleanups = [
       this.#members.serve((group) => [...this.peers].some((peer) => peer.group === group)),

@@ -1,5 +1,6 @@
 /** The calls of one connection: checks each one's signature, decodes its requests, runs its method, and encodes the answers. */
 import { createHmac, timingSafeEqual } from 'node:crypto';
+import { type Origin, type RequestKind, requireAwaited } from '../../../concurrency/change-origin.js';
 import type { BrokerConnection } from '../../../listener/connection.js';
 import type { RequestBudget } from '../../../listener/request-budget.js';
 import { LARGE_BODY_BYTES } from '../protocol/message.js';
@@ -26,28 +27,43 @@ export type Method<Request extends Name, Response extends Name> = (
 
 export type Headers = Readonly<Record<string, string | string[] | undefined>>;
 
+interface Entry {
+  readonly request: Name;
+  readonly response: Name;
+  readonly run: Method<Name, Name>;
+  readonly kindOf: (request: Wire<Name>) => RequestKind;
+}
+
 const method = <Request extends Name, Response extends Name>(
   request: Request,
   response: Response,
   run: Method<Request, Response>,
-): { readonly request: Name; readonly response: Name; readonly run: Method<Name, Name> } => ({
+  kindOf: (request: Wire<Request>) => RequestKind,
+): Entry => ({
   request,
   response,
   run: run as Method<Name, Name>,
+  kindOf: kindOf as Entry['kindOf'],
 });
 
+/** Receipt handles and the transactions' tickets order the other methods' changes. */
+const adds = (): RequestKind => 'adds';
+/** Unlike a classic send, an ordered one says so: it has a message group. */
+const kindOfSend = ({ messages }: Wire<'SendRequest'>): RequestKind =>
+  messages?.some((message) => Boolean(message.system?.messageGroup)) ? 'ordered' : 'adds';
+
 export const METHODS = new Map([
-  ['QueryRoute', method('RouteRequest', 'RouteResponse', route)],
-  ['QueryAssignment', method('AssignmentRequest', 'AssignmentResponse', assignment)],
-  ['Telemetry', method('Command', 'Command', telemetry)],
-  ['Heartbeat', method('Empty', 'Response', heartbeat)],
-  ['NotifyClientTermination', method('Empty', 'Response', terminate)],
-  ['SendMessage', method('SendRequest', 'SendResponse', send)],
-  ['EndTransaction', method('EndRequest', 'Response', endTransaction)],
-  ['ReceiveMessage', method('ReceiveRequest', 'ReceiveResponse', receive)],
-  ['AckMessage', method('AckRequest', 'AckResponse', acknowledge)],
-  ['ChangeInvisibleDuration', method('InvisibleRequest', 'InvisibleResponse', changeInvisibleTime)],
-  ['ForwardMessageToDeadLetterQueue', method('DeadLetterRequest', 'Response', forwardToDeadLetters)],
+  ['QueryRoute', method('RouteRequest', 'RouteResponse', route, adds)],
+  ['QueryAssignment', method('AssignmentRequest', 'AssignmentResponse', assignment, adds)],
+  ['Telemetry', method('Command', 'Command', telemetry, adds)],
+  ['Heartbeat', method('Empty', 'Response', heartbeat, adds)],
+  ['NotifyClientTermination', method('Empty', 'Response', terminate, adds)],
+  ['SendMessage', method('SendRequest', 'SendResponse', send, kindOfSend)],
+  ['EndTransaction', method('EndRequest', 'Response', endTransaction, adds)],
+  ['ReceiveMessage', method('ReceiveRequest', 'ReceiveResponse', receive, adds)],
+  ['AckMessage', method('AckRequest', 'AckResponse', acknowledge, adds)],
+  ['ChangeInvisibleDuration', method('InvisibleRequest', 'InvisibleResponse', changeInvisibleTime, adds)],
+  ['ForwardMessageToDeadLetterQueue', method('DeadLetterRequest', 'Response', forwardToDeadLetters, adds)],
 ]);
 
 const MAX_CLIENT_ID_LENGTH = 255;
@@ -91,6 +107,12 @@ export class Session {
     };
     let known: Pick<CallContext, 'caller' | 'clientId'>;
     let login: Promise<void> | undefined;
+    // A gRPC client that times out cancels the call, and keeps its connection.
+    const client: Origin = {
+      get isAbandoned(): boolean {
+        return stop.signal.aborted || transport.isAbandoned;
+      },
+    };
     let hasRequest = false;
     let onLost: (() => void) | undefined;
     const ifLost = (undo: () => void): void => {
@@ -105,7 +127,10 @@ export class Session {
       if (login !== undefined) await login;
       if (!this.#calls.has(call)) return;
       const context = { ...known, budget, deadline, signal: stop.signal, write, ifLost };
-      write({ status: OK, ...(await found.run(this, decode(found.request, message, budget), context)) });
+      const request = decode(found.request, message, budget);
+      const origin = transport.originOf(found.kindOf(request), client);
+      if (origin.isHeldUp) await requireAwaited(transport.environment, origin);
+      write({ status: OK, ...(await found.run(this, request, context)) });
       if (!isStream) end();
     };
     const call: Call = {

@@ -1,4 +1,5 @@
 /** What the connections of a listener share. */
+import type { Origin } from '../../../concurrency/change-origin.js';
 import type { Address, GroupStore, MemberActivity, Metric, Node, TopicView } from '../../../main.js';
 import { openQueues } from '../../../queue/main.js';
 import type { RequestBudget } from '../../../listener/request-budget.js';
@@ -22,6 +23,7 @@ export type Handler = (
   client: Client,
   request: Command,
   budget: RequestBudget,
+  origin: Origin,
 ) => Content | Promise<Content>;
 
 export class Broker {

@@ -1,5 +1,6 @@
 /** One connection: checks each request's signature, runs its handler, and answers in the order of completion. */
 import { createHmac, timingSafeEqual } from 'node:crypto';
+import { type Origin, refuseIfAbandoned, type RequestKind } from '../../../concurrency/change-origin.js';
 import { type ErrorCode, VarveError } from '../../../main.js';
 import { FIRST_WAIT_MS } from '../../../listener/client-quota.js';
 import type { BrokerConnection, FrameHandler } from '../../../listener/connection.js';
@@ -27,54 +28,58 @@ import { endTransaction, reply, send, sendBack } from './producing.js';
 import { bound, earliestStoreTime, pull, searchOffset, viewMessage } from './pulling.js';
 import { brokerStatus, topicConfig, topicConfigs, topicStatus } from './topic-admin.js';
 
-const HANDLERS: ReadonlyMap<number, Handler> = new Map([
-  [Request.Route, route],
-  [Request.CreateTopic, createTopic],
-  [Request.DeleteTopic, deleteTopic],
-  [Request.DeleteRoute, deleteTopic],
+/**
+ * Each request's kind and handler. Every send counts as ordered, since an orderly producer's looks like any other. Such a producer waits for
+ * each answer, so a one-way send only adds.
+ */
+const REQUESTS = new Map<number, readonly [RequestKind, Handler]>([
+  [Request.Route, ['adds', route]],
+  [Request.CreateTopic, ['undoes', createTopic]],
+  [Request.DeleteTopic, ['undoes', deleteTopic]],
+  [Request.DeleteRoute, ['undoes', deleteTopic]],
   // mqadmin deletes a topic's entry in the name server's key-value store, which is always empty here.
-  [Request.DeleteKey, () => ({})],
-  [Request.ClusterInfo, clusterInfo],
-  [Request.TopicList, topicList],
-  [Request.TopicsOfCluster, topicList],
-  [Request.Send, send],
-  [Request.SendV2, send],
-  [Request.SendBatch, send],
-  [Request.Reply, reply],
-  [Request.ReplyV2, reply],
-  [Request.SendBack, sendBack],
-  [Request.EndTransaction, endTransaction],
-  [Request.Pull, pull],
-  [Request.LitePull, pull],
-  [Request.SearchOffset, searchOffset],
-  [Request.MinOffset, bound('start')],
-  [Request.MaxOffset, bound('end')],
-  [Request.EarliestStoreTime, earliestStoreTime],
-  [Request.ViewMessage, viewMessage],
-  [Request.QueryByKey, queryByKey],
-  [Request.Heartbeat, heartbeat],
-  [Request.Unregister, unregister],
-  [Request.Members, members],
-  [Request.QueryAssignment, queryAssignment],
-  [Request.CheckSubscription, checkSubscription],
-  [Request.QueryOffset, queryOffset],
-  [Request.UpdateOffset, updateOffset],
-  [Request.Lock, lock],
-  [Request.Unlock, unlock],
-  [Request.BrokerStatus, brokerStatus],
-  [Request.TopicStatus, topicStatus],
-  [Request.TopicConfig, topicConfig],
-  [Request.TopicConfigs, topicConfigs],
-  [Request.ConsumerProgress, groupAdmin.consumerProgress],
-  [Request.GroupsOfTopic, groupAdmin.groupsOfTopic],
-  [Request.ConsumerConnections, groupAdmin.consumerConnections],
-  [Request.ProducerConnections, groupAdmin.producerConnections],
-  [Request.ConsumerStatus, groupAdmin.consumerStatus],
-  [Request.ResetOffsets, groupAdmin.resetOffsets],
-  [Request.UpdateGroup, groupAdmin.updateGroup],
-  [Request.DeleteGroup, groupAdmin.deleteGroup],
-  [Request.GroupConfig, groupAdmin.groupConfig],
-  [Request.GroupConfigs, groupAdmin.groupConfigs],
+  [Request.DeleteKey, ['adds', () => ({})]],
+  [Request.ClusterInfo, ['adds', clusterInfo]],
+  [Request.TopicList, ['adds', topicList]],
+  [Request.TopicsOfCluster, ['adds', topicList]],
+  [Request.Send, ['ordered', send]],
+  [Request.SendV2, ['ordered', send]],
+  [Request.SendBatch, ['ordered', send]],
+  [Request.Reply, ['adds', reply]],
+  [Request.ReplyV2, ['adds', reply]],
+  [Request.SendBack, ['adds', sendBack]],
+  [Request.EndTransaction, ['adds', endTransaction]],
+  [Request.Pull, ['adds', pull]],
+  [Request.LitePull, ['adds', pull]],
+  [Request.SearchOffset, ['adds', searchOffset]],
+  [Request.MinOffset, ['adds', bound('start')]],
+  [Request.MaxOffset, ['adds', bound('end')]],
+  [Request.EarliestStoreTime, ['adds', earliestStoreTime]],
+  [Request.ViewMessage, ['adds', viewMessage]],
+  [Request.QueryByKey, ['adds', queryByKey]],
+  [Request.Heartbeat, ['adds', heartbeat]],
+  [Request.Unregister, ['adds', unregister]],
+  [Request.Members, ['adds', members]],
+  [Request.QueryAssignment, ['adds', queryAssignment]],
+  [Request.CheckSubscription, ['adds', checkSubscription]],
+  [Request.QueryOffset, ['adds', queryOffset]],
+  [Request.UpdateOffset, ['adds', updateOffset]],
+  [Request.Lock, ['adds', lock]],
+  [Request.Unlock, ['adds', unlock]],
+  [Request.BrokerStatus, ['adds', brokerStatus]],
+  [Request.TopicStatus, ['adds', topicStatus]],
+  [Request.TopicConfig, ['adds', topicConfig]],
+  [Request.TopicConfigs, ['adds', topicConfigs]],
+  [Request.ConsumerProgress, ['adds', groupAdmin.consumerProgress]],
+  [Request.GroupsOfTopic, ['adds', groupAdmin.groupsOfTopic]],
+  [Request.ConsumerConnections, ['adds', groupAdmin.consumerConnections]],
+  [Request.ProducerConnections, ['adds', groupAdmin.producerConnections]],
+  [Request.ConsumerStatus, ['adds', groupAdmin.consumerStatus]],
+  [Request.ResetOffsets, ['undoes', groupAdmin.resetOffsets]],
+  [Request.UpdateGroup, ['undoes', groupAdmin.updateGroup]],
+  [Request.DeleteGroup, ['undoes', groupAdmin.deleteGroup]],
+  [Request.GroupConfig, ['adds', groupAdmin.groupConfig]],
+  [Request.GroupConfigs, ['adds', groupAdmin.groupConfigs]],
 ]);
 
 /** Remoting statuses by Varve error code. Unmapped errors become "service not available", after which producers retry. */
@@ -97,6 +102,8 @@ export class RocketmqConnection implements FrameHandler {
   readonly #client: Client;
   /** The broker, which is set before the first frame is handled. */
   #broker!: Broker;
+  /** Settles when the last request that waits in `#inOrder` may start. */
+  #lastCheck: Promise<void> | undefined;
 
   constructor(broker: Promise<Broker>, transport: BrokerConnection, id: number, port?: number) {
     this.#client = new Client(transport, id, port);
@@ -114,14 +121,17 @@ export class RocketmqConnection implements FrameHandler {
     const request = decodeCommand(frame);
     if (request.flag & Flag.Response) return void this.#client.onResponse(request);
     const { transport } = this.#client;
+    const kind = REQUESTS.get(request.code)?.[0] ?? 'adds';
+    const origin = transport.originOf(kind === 'ordered' && request.flag & Flag.OneWay ? 'adds' : kind);
     // Clients never send their secret key, so a token takes the place of the optional security token.
     const token = request.optional('SecurityToken');
     const hasToken = transport.isToken(token);
     const login = hasToken ? transport.loginWithToken(token) : undefined;
-    if (login === undefined) return this.#answer(request, frame, budget, hasToken);
+    if (login === undefined) return this.#inOrder(origin, () => this.#answer(request, frame, budget, hasToken, origin));
     transport.pause();
     const answered = login.then(
-      () => (transport.closed ? undefined : this.#answer(request, frame, budget, true)),
+      () =>
+        transport.closed ? undefined : this.#inOrder(origin, () => this.#answer(request, frame, budget, true, origin)),
       (error: unknown) => this.#refuse(request, error),
     );
     // Resume reading only after this request has started, so that requests start in order.
@@ -139,23 +149,42 @@ export class RocketmqConnection implements FrameHandler {
     for (const group of client.memberships.keys()) leave(this.#broker, client, group).catch(() => {});
   }
 
-  #answer(request: Command, frame: Buffer, budget: RequestBudget, hasToken: boolean): Promise<void> | undefined {
+  /** Starts a request after those before it. One that was held up first waits until the socket has shown whether its client has left. */
+  #inOrder(origin: Origin, start: () => Promise<void> | undefined): Promise<void> | undefined {
+    if (this.#lastCheck === undefined && origin.isHeldUp !== true) return start();
+    const { transport } = this.#client;
+    const check = Promise.all([this.#lastCheck, transport.hasGivenUp(origin)]).then(() => {});
+    this.#lastCheck = check;
+    return check.then(() => {
+      if (this.#lastCheck === check) this.#lastCheck = undefined;
+      return start();
+    });
+  }
+
+  #answer(
+    request: Command,
+    frame: Buffer,
+    budget: RequestBudget,
+    hasToken: boolean,
+    origin: Origin,
+  ): Promise<void> | undefined {
     let response: Content | Promise<Content>;
     try {
       const { transport } = this.#client;
+      refuseIfAbandoned(origin);
       if (!hasToken) authenticate(transport, request);
       admit(transport);
-      const handler = HANDLERS.get(request.code);
+      const handler = REQUESTS.get(request.code)?.[1];
       if (handler === undefined)
         throw new RemotingError(Status.NotSupported, `request type ${request.code} is not supported`);
       if (handler === send || handler === reply) {
         const waitMs = transport.quota.firstWaitMs('produce');
-        if (waitMs > 0) return this.#afterQuota(waitMs, () => this.#answer(request, frame, budget, hasToken));
+        if (waitMs > 0) return this.#afterQuota(waitMs, () => this.#answer(request, frame, budget, hasToken, origin));
         transport.quota.count('produce', frame.length);
       }
       const headerBytes = frame.length - request.body.length;
       if (headerBytes > SMALL_HEADER_BYTES) budget.charge(parsedBytes(frame.subarray(0, headerBytes)), 'the header');
-      response = handler(this.#broker, this.#client, request, budget);
+      response = handler(this.#broker, this.#client, request, budget, origin);
     } catch (error) {
       return void this.#refuse(request, error);
     }

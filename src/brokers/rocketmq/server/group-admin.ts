@@ -88,7 +88,7 @@ export const consumerStatus: Handler = async ({ directory }, client, request) =>
 };
 
 /** Resets a group's offsets, and notifies its running consumers, which would otherwise overwrite them. */
-export const resetOffsets: Handler = async (broker, client, request) => {
+export const resetOffsets: Handler = async (broker, client, request, _budget, origin) => {
   const { groups, topics, directory } = broker;
   const group = groups.admit(client.group(request.text('group')));
   const name = client.topic('consume', request.text('topic'));
@@ -117,11 +117,9 @@ export const resetOffsets: Handler = async (broker, client, request) => {
   const entries =
     queueId < 0 ? await mapQueues(broker, client, topic, targetOf) : [await targetOf(topics.queue(topic, queueId))];
   await Promise.all(
-    entries.map(([, id, offset]) =>
-      groups.commitNow(group, topics.queue(topic, id).partition, offset, client.transport),
-    ),
+    entries.map(([, id, offset]) => groups.commitNow(group, topics.queue(topic, id).partition, offset, origin)),
   );
-  await broker.grpcGroups.commit(group, grpcTargets, client.transport);
+  await broker.grpcGroups.commit(group, grpcTargets, origin);
   const { body } = offsetTable(entries);
   const fields = { group, topic: name, queueId: `${queueId}`, timestamp: `${timestamp}`, isForce: `${isForce}` };
   const given = queueId < 0 ? {} : { offset: `${entries[0]![2]}` };
@@ -139,7 +137,7 @@ async function resetTarget(queue: MessageQueue, request: Command, timestamp: num
   throw invalid(`offset ${offset} is outside the queue, which has ${start} to ${end}`);
 }
 
-export const updateGroup: Handler = async (broker, client, request, budget) => {
+export const updateGroup: Handler = async (broker, client, request, budget, origin) => {
   const config = request.json(budget);
   const group = broker.groups.admit(client.group(config['groupName']));
   const { consumeMessageOrderly, retryMaxTimes: maxRetries = DEFAULT_SETTINGS.maxRetries, attributes } = config;
@@ -150,11 +148,7 @@ export const updateGroup: Handler = async (broker, client, request, budget) => {
     throw new RemotingError(Status.NotSupported, `the setting ${quote(unsupported)} of a group cannot be changed`);
   if (!isInteger(maxRetries, 2 ** 31 - 1)) throw invalid('retryMaxTimes must be an integer of at least 0');
   const backoffMs = backoffOf(config['groupRetryPolicy']);
-  await broker.groups.configure(
-    group,
-    { isOrdered: consumeMessageOrderly === true, maxRetries, backoffMs },
-    client.transport,
-  );
+  await broker.groups.configure(group, { isOrdered: consumeMessageOrderly === true, maxRetries, backoffMs }, origin);
   // Create the retry topic, since mqadmin finds a group's brokers through its route.
   await broker.ensureTopic(client, RETRY_PREFIX + group, 1);
   return {};
@@ -177,10 +171,10 @@ function backoffOf(policy: unknown): number[] | undefined {
   throw invalid(`a retry policy has 1 to ${MAX_BACKOFFS} waits, in whole milliseconds and of up to 3,650 days`);
 }
 
-export const deleteGroup: Handler = async ({ groups, grpcGroups }, client, request) => {
+export const deleteGroup: Handler = async ({ groups, grpcGroups }, client, request, _budget, origin) => {
   const group = client.group(request.text('groupName'));
-  if (request.optional('cleanOffset') !== 'true') await groups.configure(group, null, client.transport);
-  else for (const store of [grpcGroups, groups]) await store.delete(group, client.transport);
+  if (request.optional('cleanOffset') !== 'true') await groups.configure(group, null, origin);
+  else for (const store of [grpcGroups, groups]) await store.delete(group, origin);
   return {};
 };
 

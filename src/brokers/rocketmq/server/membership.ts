@@ -1,4 +1,5 @@
 /** Group requests, by code: heartbeats and members (34, 35, 38, 46), offsets (14, 15) and queue locks (41, 42). */
+import { NO_CLIENT } from '../../../concurrency/change-origin.js';
 import type { Partition } from '../../../main.js';
 import type { RequestBudget } from '../../../listener/request-budget.js';
 import { quote, RemotingError, Status } from '../protocol/codes.js';
@@ -161,7 +162,7 @@ export const updateOffset: Handler = async ({ topics, groups }, client, request)
   if (!isOffset(offset)) throw invalid(`${offset} is not an offset`);
   const known = topics.known(name);
   const topic = known !== undefined && queueId < known.partitions.length ? known : await topics.require(name, queueId);
-  await groups.commitNow(groups.admit(group), topics.queue(topic, queueId).partition, offset);
+  await groups.commitNow(groups.admit(group), topics.queue(topic, queueId).partition, offset, NO_CLIENT);
   return {};
 };
 

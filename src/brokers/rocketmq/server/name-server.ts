@@ -7,6 +7,7 @@
  * Standbys are named by position, not by node: a client has one address for each name, from whichever node it asked last, and the
  * names must stand for different nodes.
  */
+import { requireAwaited } from '../../../concurrency/change-origin.js';
 import { type Address, type NodeView, VarveError } from '../../../main.js';
 import { quote, RemotingError, Status } from '../protocol/codes.js';
 import { type Content, jsonBody } from '../protocol/command.js';
@@ -113,7 +114,7 @@ export const topicList: Handler = async ({ topics }, client) =>
   jsonBody({ topicList: (await topics.names()).filter((name) => client.mayKnow(name)) });
 
 /** Creates a topic, or adds queues to it. */
-export const createTopic: Handler = async (broker, client, request) => {
+export const createTopic: Handler = async (broker, client, request, _budget, origin) => {
   const name = client.topic('admin', request.text('topic'));
   const queues = request.int('writeQueueNums');
   if (
@@ -132,28 +133,28 @@ export const createTopic: Handler = async (broker, client, request) => {
   const { cluster } = broker.node;
   // Catch up first: mqadmin repeats the request on every node, so another may have just created the topic.
   await cluster.sync();
-  await client.transport.requireAwaited();
+  await requireAwaited(broker.node.environment, origin);
   const topic = await broker.ensureTopic(client, name, queues);
   if (topic.partitions.length !== queues) {
-    await cluster.addPartitions(topic.name, queues, { origin: client.transport });
+    await cluster.addPartitions(topic.name, queues, { origin });
     client.access.changed?.('altered', { type: 'topic', name: topic.name }, { partitions: queues });
   }
   const type = attributes.find((attribute) => attribute.startsWith('+message.type='))?.split('=')[1];
   if (type !== undefined && type !== topic.properties[MESSAGE_TYPE]) {
     const changes = { properties: { [MESSAGE_TYPE]: type } };
-    await cluster.alterTopic(topic.name, changes, { origin: client.transport });
+    await cluster.alterTopic(topic.name, changes, { origin });
     client.access.changed?.('altered', { type: 'topic', name: topic.name }, changes);
   }
   return {};
 };
 
-export const deleteTopic: Handler = async ({ node, topics }, client, request) => {
+export const deleteTopic: Handler = async ({ node, topics }, client, request, _budget, origin) => {
   const name = client.topic('admin', request.text('topic'));
   const refuseReplaced = await node.cluster.syncFor([topics.known(name)?.name ?? name]);
   const topic = topics.known(name);
   if (topic === undefined) return {};
   refuseReplaced(topic.name);
-  await node.cluster.deleteTopic(topic.name, { origin: client.transport });
+  await node.cluster.deleteTopic(topic.name, { origin });
   client.access.changed?.('deleted', { type: 'topic', name: topic.name });
   return {};
 };

@@ -1,5 +1,6 @@
 /** Requests, by code: sends (10, 310, 320), replies (324, 325), send-backs (36) and ending a transaction (37). */
 import { inflateSync } from 'node:zlib';
+import { refuseIfAbandoned } from '../../../concurrency/change-origin.js';
 import type { TopicView } from '../../../main.js';
 import type { RequestBudget } from '../../../listener/request-budget.js';
 import { quote, RemotingError, Request, Status } from '../protocol/codes.js';
@@ -79,7 +80,7 @@ interface Sending {
 }
 
 /** Handles a send. The path of an ordinary message avoids async functions, which would add promises to every send. */
-export const send: Handler = (broker, client, request, budget) => {
+export const send: Handler = (broker, client, request, budget, origin) => {
   const { topics } = broker;
   const names = namesOf(request);
   const name = client.topic('produce', request.text(names.topic));
@@ -125,7 +126,10 @@ export const send: Handler = (broker, client, request, budget) => {
   return topics
     .find(name, queueId)
     .then((found) => found ?? autoCreate(broker, client, name, request.int(names.queues)))
-    .then((found) => store(broker, client, request, sending, found));
+    .then((found) => {
+      refuseIfAbandoned(origin);
+      return store(broker, client, request, sending, found);
+    });
 };
 
 function store(broker: Broker, client: Client, request: Command, sending: Sending, topic: TopicView): Promise<Content> {

@@ -2,6 +2,7 @@
  * The queues in which a topic's delayed messages wait. A queue belongs to one topic id, and is deleted once that topic
  * is. A new topic of the same name never shares it, so a late deletion cannot take its messages.
  */
+import { NO_CLIENT } from '../../../concurrency/change-origin.js';
 import { type Node, Pacer, type Timer } from '../../../main.js';
 import { type Queue, type QueueEngine, timerQueue } from '../../../queue/main.js';
 import { type StoredTopic, storedTopic } from '../../../topic-access/stored-topic.js';
@@ -46,7 +47,7 @@ export function sweepDelayQueues(node: Node, engine: QueueEngine): () => void {
     const suspects = isUpgraded(node) ? await new Pacer(environment).filter(engine.topology.queues(), isOrphan) : [];
     if (suspects.length === 0) return;
     await cluster.sync();
-    await Promise.allSettled(suspects.filter(isOrphan).map((queue) => engine.delete(queue)));
+    await Promise.allSettled(suspects.filter(isOrphan).map((queue) => engine.delete(queue, {}, NO_CLIENT)));
   };
   let soon: Timer | undefined;
   const sweepSoon = (): void => {

@@ -2,7 +2,7 @@
  * A node's client of the group state machine. Commands take effect in call order, and queries see earlier commands,
  * because clients commit without waiting for a response and then unlock, leave or query.
  */
-import type { Origin } from '../../../concurrency/change-origin.js';
+import { NO_CLIENT, type Origin } from '../../../concurrency/change-origin.js';
 import { FEATURES, supports } from '../../../conventions/features.js';
 import {
   type Channel,
@@ -111,7 +111,7 @@ export class Groups implements GroupStore {
   }
 
   /** @param settings null removes the group's settings @throws RemotingError */
-  async configure(group: string, settings: GroupSettings | null, origin?: Origin): Promise<void> {
+  async configure(group: string, settings: GroupSettings | null, origin: Origin): Promise<void> {
     if (isUpgraded(this.#node)) await this.#change({ type: 'configure', group, settings }, origin);
     else if (settings !== null) throw notUpgraded();
   }
@@ -141,7 +141,7 @@ export class Groups implements GroupStore {
     return this.#ask({ type: 'offset', group, queue: refOf(partition), formerIds });
   }
 
-  commitNow(group: string, partition: Partition, offset: number, origin?: Origin): Promise<unknown> {
+  commitNow(group: string, partition: Partition, offset: number, origin: Origin): Promise<unknown> {
     return this.#change({ type: 'commit', group, offsets: [[refOf(partition), offset]] }, origin);
   }
 
@@ -177,7 +177,7 @@ export class Groups implements GroupStore {
     return this.#named(offsets);
   }
 
-  async commit(group: string, given: readonly GroupOffset[], origin?: Origin): Promise<void> {
+  async commit(group: string, given: readonly GroupOffset[], origin = NO_CLIENT): Promise<void> {
     await this.#node.cluster.sync();
     const offsets = given.map(
       ({ topic, partition, offset }): Committed => [refOf(this.#node.partition(topic, partition)), offset],
@@ -185,7 +185,7 @@ export class Groups implements GroupStore {
     if (!(await this.#change({ type: 'reset', group, offsets }, origin))) throw inUse(group);
   }
 
-  async delete(group: string, origin?: Origin): Promise<void> {
+  async delete(group: string, origin = NO_CLIENT): Promise<void> {
     if (!(await this.#change({ type: 'delete', group }, origin))) throw inUse(group);
   }
 
@@ -245,8 +245,8 @@ export class Groups implements GroupStore {
    * Submits an administrator's change after this node's earlier commands. It bypasses the state machine session, which would keep
    * resending the change after its client has gone.
    */
-  async #change(command: GroupCommand, origin: Origin | undefined): Promise<unknown> {
-    if (origin === undefined) return this.#submit(command);
+  async #change(command: GroupCommand, origin: Origin): Promise<unknown> {
+    if (origin === NO_CLIENT) return this.#submit(command);
     this.#writeOffsets();
     await this.#lastCommand;
     return this.#handle.submitChange(command, origin);

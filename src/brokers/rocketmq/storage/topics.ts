@@ -1,4 +1,5 @@
 /** Finds and creates the topics that clients name. */
+import { NO_CLIENT } from '../../../concurrency/change-origin.js';
 import {
   type FullClientAccess,
   type BatchBuilder,
@@ -119,7 +120,7 @@ export class Topics {
       cleanup: 'delete',
     } as const;
     await this.#node.cluster
-      .createTopic(varveName(name), options)
+      .createTopic(varveName(name), options, { origin: NO_CLIENT })
       .then(() => by.changed?.('created', { type: 'topic', name: varveName(name) }), unlessExists);
     await whenLeadersKnown(this.#node, varveName(name), CATCH_UP_MS);
     return this.require(name);

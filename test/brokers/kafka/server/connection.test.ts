@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs';
 import { Kafka, logLevel, Partitioners } from 'kafkajs';
 import { expect, onTestFinished, test } from 'vitest';
+import { REQUEST_KINDS } from '../../../../src/brokers/kafka/server/request-kinds.js';
 import { ApiVersions, Metadata } from '../../../../src/brokers/kafka/protocol/apis/cluster.js';
 import { Fetch, ListOffsets, Produce } from '../../../../src/brokers/kafka/protocol/apis/data.js';
 import { Errors, KafkaError } from '../../../../src/brokers/kafka/protocol/errors.js';
@@ -20,6 +21,7 @@ const Probe = api({
   request: { bytes: 'int32', fails: 'bool' },
   response: { errorCode: 'int16 1+', padding: 'bytes' },
 });
+REQUEST_KINDS.set(Probe.name, 'adds');
 let probes = 0;
 let probed: ClientConnection;
 const padding = Buffer.alloc(1 << 20);
