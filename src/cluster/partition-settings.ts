@@ -1,5 +1,7 @@
 /** The topic settings that concern a replicated partition and not its log. Changing them reopens nothing. */
 
+import type { Feature } from '../conventions/features.js';
+import { TOPIC_SETTING_FEATURES } from '../controller/command-features.js';
 import { checkInteger, invalid } from '../errors/arguments.js';
 import { VarveError } from '../errors/errors.js';
 import type { LogOptions } from '../log/options.js';
@@ -67,6 +69,9 @@ export interface PartitionSettings {
    */
   readonly compression?: 'producer' | Compression;
 }
+
+// A new topic setting states its feature in controller/command-features.ts: see CONTRIBUTING.md.
+TOPIC_SETTING_FEATURES satisfies Record<keyof LogOptions | keyof PartitionSettings, Feature>;
 
 export const DEFAULT_PARTITION_SETTINGS = {
   offsets: 'sparse',

@@ -18,8 +18,14 @@ export type LevelCommand =
 /** The fields in which a snapshot of the controller records the enabled feature levels. */
 export type BegunLevels = { readonly [Level in AutomaticLevel as `hasBegunLevel${Level}`]?: boolean };
 
-/** Commands that are not listed need 'dynamic-topics'. */
-const COMMAND_FEATURES: Partial<Record<ControllerCommand['type'], Feature>> = {
+/** A new command does not compile until it is listed here, with a feature of the newest level: see CONTRIBUTING.md. */
+const COMMAND_FEATURES: Readonly<Record<Exclude<ControllerCommand, LevelCommand>['type'], Feature>> = {
+  'register-node': 'dynamic-topics',
+  'create-topic': 'dynamic-topics',
+  'adopt-topic': 'dynamic-topics',
+  'delete-topic': 'dynamic-topics',
+  'alter-topic': 'dynamic-topics',
+  'add-partitions': 'dynamic-topics',
   'allocate-producer-ids': 'producer-ids',
   'add-node': 'membership-changes',
   'remove-node': 'membership-changes',
@@ -46,27 +52,52 @@ const COMMAND_FEATURES: Partial<Record<ControllerCommand['type'], Feature>> = {
   'alter-topics': 'atomic-switch',
 };
 
-/** The settings that came with 'topic-properties'. */
-const PARTITION_SETTINGS = [
-  'offsets',
-  'minInSyncReplicas',
-  'targetReplicas',
-  'machine',
-  'uncleanRecovery',
-  'maxCompactionLagMs',
-];
+/** cluster/partition-settings.ts does not compile until every topic setting is listed here. */
+export const TOPIC_SETTING_FEATURES = {
+  flush: 'dynamic-topics',
+  segmentBytes: 'dynamic-topics',
+  segmentMs: 'dynamic-topics',
+  segmentJitterMs: 'dynamic-topics',
+  retentionMs: 'dynamic-topics',
+  retentionBytes: 'dynamic-topics',
+  indexIntervalBytes: 'dynamic-topics',
+  maxBatchBytes: 'dynamic-topics',
+  producerIdExpirationMs: 'dynamic-topics',
+  cleanup: 'dynamic-topics',
+  minCleanableDirtyRatio: 'dynamic-topics',
+  minCompactionLagMs: 'dynamic-topics',
+  deleteRetentionMs: 'dynamic-topics',
+  maxCompactionLagMs: 'topic-properties',
+  offsets: 'topic-properties',
+  minInSyncReplicas: 'topic-properties',
+  targetReplicas: 'topic-properties',
+  machine: 'topic-properties',
+  uncleanRecovery: 'topic-properties',
+  localRetentionMs: 'tiered-topics',
+  localRetentionBytes: 'tiered-topics',
+  compression: 'tiered-topics',
+} as const satisfies Record<string, Feature>;
 
-/** The settings that came with 'tiered-topics'. */
-export const TIER_SETTINGS: readonly string[] = ['localRetentionMs', 'localRetentionBytes', 'compression'];
+/** A name that is no setting needs no feature, since the command's check refuses it. */
+export function featureOfSetting(name: string): Feature {
+  const features: Readonly<Record<string, Feature>> = TOPIC_SETTING_FEATURES;
+  return Object.hasOwn(features, name) ? features[name]! : 'dynamic-topics';
+}
+
+function isLevelCommand(command: ControllerCommand): command is LevelCommand {
+  return command.type.startsWith('begin-level-');
+}
 
 /** The newest of the features that a command uses, by its type or by its fields. */
 export function featureOf(command: ControllerCommand): Feature {
   const settings = 'settings' in command ? command.settings : {};
-  const used: Feature[] = [COMMAND_FEATURES[command.type] ?? 'dynamic-topics'];
+  const used: Feature[] = [isLevelCommand(command) ? 'dynamic-topics' : COMMAND_FEATURES[command.type]];
   if ('name' in command && isLongTopic(command.name)) used.push('long-topic-names');
   if ('properties' in command || 'assignments' in command) used.push('topic-properties');
-  if (PARTITION_SETTINGS.some((name) => name in settings)) used.push('topic-properties');
-  if (TIER_SETTINGS.some((name) => (settings[name] ?? null) !== null)) used.push('tiered-topics');
+  for (const [name, value] of Object.entries(settings)) {
+    // From level 4 on, a node ignores the removal of a setting that it does not know.
+    if (value !== null || featureOfSetting(name) === 'topic-properties') used.push(featureOfSetting(name));
+  }
   if ('details' in command) used.push('stored-moves');
   if ('ifProperties' in command) used.push('migrations');
   if (settings['machine'] === TABLE_MACHINE) used.push('tables');

@@ -57,6 +57,8 @@ export interface MachineHost {
   /** These two reject if the state or code of another replica speaks against the step. */
   beforeSnapshot(isForced: boolean): Promise<void>;
   beforeUpgrade(version: number): Promise<void>;
+  /** A promise that rejects if some replica may be too old for the command. */
+  refuse(command: unknown): Promise<never> | undefined;
   /** Whether this node has lost contact with a session's process. */
   isAbsent(session: SessionRow): boolean;
   /** Reports an exception that has left the state intact. */
@@ -217,6 +219,8 @@ export class RunningMachine<Machine extends AnyStateMachine> {
    */
   submit(command: CommandOf<Machine>, body?: Uint8Array, options?: AbortOptions): Promise<AnswerOf<Machine>> {
     if (this.#end !== undefined) return Promise.reject(this.#end);
+    const refusal = this.host?.refuse(command);
+    if (refusal !== undefined) return refusal;
     return this.#batcher.addCommand(command, body, options?.signal) as Promise<AnswerOf<Machine>>;
   }
 

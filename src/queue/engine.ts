@@ -3,7 +3,16 @@ import { NO_CLIENT, type Origin } from '../concurrency/change-origin.js';
 import { supports } from '../conventions/features.js';
 import { type AbortOptions, type Node, VarveError } from '../main.js';
 import { BOOLEAN, check, checkFields, FUNCTION, integer, invalid, isObject, oneOf } from '../errors/arguments.js';
-import { checkConsumer, checkDeclaration, checkGet, checkMessage, DELETED, idOf, NAME } from './contract/arguments.js';
+import {
+  checkConsumer,
+  checkDeclaration,
+  checkGet,
+  checkMessage,
+  DELETED,
+  idOf,
+  NAME,
+  requireFeatures,
+} from './contract/arguments.js';
 import type { OwnerConnection } from './contract/connections.js';
 import { BODY_BYTES_CEILING, LIMITS } from './contract/message-format.js';
 import { Adjustments } from './adjustments.js';
@@ -150,6 +159,7 @@ export class Engine implements FullQueueEngine {
     origin = NO_CLIENT,
   ): Promise<Declaration> {
     checkDeclaration(name, settings);
+    requireFeatures(settings, this.#node.cluster.view.featureLevel);
     if (owner !== undefined && !(owner instanceof Owner && owner.isOpen))
       throw invalid('owner', owner, 'an open owner');
     if (this.topology.queue(name) === undefined) {

@@ -1,4 +1,5 @@
 /** The replicated state of the groups of one shard: a `ShareState` for each partition that they consume, and its timers. */
+import { SHARE_FEATURES } from '../conventions/machine-features.js';
 import type { Entry, PartedStateMachine } from '../main.js';
 import {
   type Claim,
@@ -54,6 +55,9 @@ export type ShareCommand =
   | { readonly type: 'reset'; readonly group: string; readonly positions: readonly Position[] }
   | { readonly type: 'delete'; readonly group: string; readonly topic: string | null }
   | { readonly type: 'forget'; readonly topicIds: readonly string[] };
+
+// A new command states its feature in conventions/machine-features.ts: see CONTRIBUTING.md.
+SHARE_FEATURES satisfies Record<ShareCommand['type'], string>;
 
 /** A group's state in one partition, as of an offset in the state machine's log. */
 export interface Sighting {

@@ -41,12 +41,12 @@ export function declaredTypes(root, entryPoints, scratch, releases) {
         symbol: symbol.flags & SymbolFlags.Alias ? checker.getAliasedSymbol(symbol) : symbol,
       })),
     );
-    const dist = join(root, 'dist').toLowerCase();
+    const folders = [join(root, 'dist'), scratch].map((folder) => folder.toLowerCase());
     return releases.map(({ isPinned, publicMembers }) =>
       flatten(
         checker,
         exported.filter(({ name }) => isPinned(name)),
-        dist,
+        folders,
         publicMembers,
       ),
     );
@@ -73,10 +73,11 @@ function mayBeInternal({ path }) {
   return marksInternals.get(path);
 }
 
-function flatten(checker, exported, dist, publicMembers) {
+function flatten(checker, exported, folders, publicMembers) {
   const facts = new Set();
   const names = new Map(exported.toReversed().map(({ symbol, name }) => [symbol.id, name]));
-  const isOurs = (symbol) => symbol.declarations.some(({ path }) => path.toLowerCase().startsWith(dist));
+  const isOurs = (symbol) =>
+    symbol.declarations.some(({ path }) => folders.some((folder) => path.toLowerCase().startsWith(folder)));
   const nameOf = ({ name }) => name.replace(/^__(@\w+)@\d+$/, '$1');
   const isInternal = (symbol) =>
     symbol.declarations.some(mayBeInternal) &&

@@ -16,6 +16,7 @@
  *             packets until the newer one submits `fence`.
  *   bare      records whether the session is without subscriptions. It must come from the session's current connection.
  */
+import { MQTT_FEATURES } from '../../conventions/machine-features.js';
 import { type Entry, type PartedStateMachine, qualifyName, type SessionInfo } from '../../main.js';
 import { Deadlines } from './deadlines.js';
 import { type RetainedMessage, RetainedMessages, type RetainedPage, type RetainedQuery } from './retained.js';
@@ -136,6 +137,9 @@ export type MqttCommand =
     ]
   | readonly ['delete-vhost', vhost: string]
   | readonly ['clear-retained'];
+
+// A new command states its feature in conventions/machine-features.ts: see CONTRIBUTING.md.
+MQTT_FEATURES satisfies Record<MqttCommand[0], string>;
 
 /**
  * The result of a command. 'owned' means that the client id belongs to another user, and 'replaced' that the command's connection may no

@@ -19,7 +19,7 @@ import { DEFAULT_REPLICAS } from '../../controller/records.js';
 import { featureOf, levelOf } from '../../controller/command-features.js';
 import { guardInternal } from '../../controller/internal-topics.js';
 import { VarveError } from '../../errors/errors.js';
-import { FEATURES, type Feature, supports } from '../../conventions/features.js';
+import { type Feature, FEATURES, supports } from '../../conventions/features.js';
 import { resolveLogOptions } from '../../log/resolved-options.js';
 import type { RunningMachine } from '../../machine/running-machine.js';
 import { includes } from '../../raft/membership.js';
@@ -45,7 +45,8 @@ const ANSWER_TIMEOUT_MS = 5000;
 
 /**
  * A client's command that uses one of these features is refused unless every node supports it, including those that are down. An older
- * node would return and enforce no ACLs or quotas, misplace queues, or stop following the controller's log.
+ * node would return and enforce no ACLs or quotas, misplace queues, or stop following the controller's log. The same holds for every feature
+ * from `ALWAYS_NEEDED_FROM` on, so none has to be added here.
  */
 const NEEDED_ON_ALL_NODES: readonly Feature[] = [
   'stored-access',
@@ -55,6 +56,7 @@ const NEEDED_ON_ALL_NODES: readonly Feature[] = [
   'topic-defaults',
   'self-healing',
 ];
+const ALWAYS_NEEDED_FROM = 12;
 
 export interface ControllerParts {
   readonly self: NodeId;
@@ -228,7 +230,8 @@ export class Controller {
     if ('settings' in command && Number(command.settings['maxBatchBytes']) > this.maxBatchBytes)
       throw this.#lacking('large-batches');
     const feature = featureOf(command);
-    if (NEEDED_ON_ALL_NODES.includes(feature) && !supports(this.commonLevel, feature)) throw this.#lacking(feature);
+    const isNeededOnAll = NEEDED_ON_ALL_NODES.includes(feature) || FEATURES[feature] >= ALWAYS_NEEDED_FROM;
+    if (isNeededOnAll && !supports(this.commonLevel, feature)) throw this.#lacking(feature);
     if (command.type === 'alter-topics' && !supports(this.machine.version, feature)) throw this.#lacking(feature);
     // Settings that are valid alone may conflict with the defaults.
     if (command.type === 'alter-topic-defaults' || (command.type === 'create-topic' && !command.settings['machine']))

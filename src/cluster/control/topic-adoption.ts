@@ -1,9 +1,9 @@
 /** Decides whether a topic of this node's configuration still has to be registered with the controller, or updated there. Pure. */
 import { isDeepStrictEqual } from 'node:util';
-import { TIER_SETTINGS } from '../../controller/command-features.js';
+import { featureOfSetting } from '../../controller/command-features.js';
 import type { ControllerCommand } from '../../controller/commands.js';
 import type { ControllerState } from '../../controller/controller-state.js';
-import { supports } from '../../conventions/features.js';
+import { FEATURES, supports } from '../../conventions/features.js';
 import type { ConfiguredTopic } from './configured-topics.js';
 
 type TopicSettings = Extract<ControllerCommand, { type: 'adopt-topic' }>['settings'];
@@ -33,9 +33,9 @@ export function usableSettings(
 ): UsableSettings {
   const all = Object.entries({ ...log, ...partitionSettings });
   const known = supports(commonLevel, 'topic-properties') ? all : Object.entries(log);
-  const usable = supports(state.begunLevel, 'tiered-topics')
-    ? known
-    : known.filter(([setting]) => !TIER_SETTINGS.includes(setting));
+  // The controller raises the level by itself up to that of 'topic-properties'. A later setting waits until its level has begun.
+  const level = Math.max(state.begunLevel, FEATURES['topic-properties']);
+  const usable = known.filter(([setting]) => supports(level, featureOfSetting(setting)));
   const hasUnknown = partitionSettings !== undefined && !supports(commonLevel, 'topic-properties');
   return { settings: Object.fromEntries(usable), areAll: !hasUnknown && usable.length === known.length };
 }

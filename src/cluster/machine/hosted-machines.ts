@@ -5,6 +5,7 @@
  * A replica without a working machine (no factory, or one that threw) still stores and votes, but gives up leadership. Calls wait for the
  * next leader, unless no replica has a working machine.
  */
+import { refuseEarly } from './command-gate.js';
 import { isInternal } from '../../controller/internal-topics.js';
 import { type Environment, sleep, type Timer } from '../../system/environment.js';
 import { VarveError } from '../../errors/errors.js';
@@ -270,6 +271,7 @@ export class HostedMachines {
     running.host = {
       beforeSnapshot: (isForced) => comparison.beforeSnapshot(isForced),
       beforeUpgrade: (version) => comparison.beforeUpgrade(version),
+      refuse: (command) => refuseEarly(topic, command, this.#options.plane.controller.machine.version),
       isAbsent: (session) => !this.#isConnected(session) || this.#channel.silentMs(session.node) > options.electionMs,
       onMistake: (callback, cause) => {
         if (environment.monotonic() < (quietUntil.get(callback) ?? 0)) return;

@@ -55,7 +55,7 @@ export class MachineHandle<Machine extends AnyStateMachine = AnyStateMachine> {
    *   may have been
    */
   submit(command: CommandOf<Machine>, body?: Uint8Array, options?: AbortOptions): Promise<AnswerOf<Machine>> {
-    const refusal = this.route.refuseGrowth(command);
+    const refusal = this.route.refuse(command);
     if (refusal !== undefined) return refusal;
     return this.#batcher.addCommand(command, body, options?.signal) as Promise<AnswerOf<Machine>>;
   }
@@ -79,8 +79,7 @@ export class MachineHandle<Machine extends AnyStateMachine = AnyStateMachine> {
         .catch((error: VarveError) => rejectAll(batch, error));
     };
     const batcher = new Batcher(route, route.environment, send, BLANK_REQUEST);
-    const answer =
-      route.refuseGrowth(command) ?? batcher.addCommand(command, undefined, undefined, route.changeIdOf(origin));
+    const answer = route.refuse(command) ?? batcher.addCommand(command, undefined, undefined, route.changeIdOf(origin));
     return answer as Promise<AnswerOf<Machine>>;
   }
 

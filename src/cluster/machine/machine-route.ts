@@ -1,4 +1,5 @@
 /** Routes the calls of a state machine's handle and sessions to its leader. */
+import { refuseEarly } from './command-gate.js';
 import { type ChangeId, type Origin, refuseIfAbandoned, requireAwaited } from '../../concurrency/change-origin.js';
 import { type Environment, sleep } from '../../system/environment.js';
 import { VarveError } from '../../errors/errors.js';
@@ -65,9 +66,11 @@ export class MachineRoute implements BatchTarget {
     return this.#options.plane.topics.get(this.partition.topic)?.log.maxBatchBytes ?? DEFAULT_LOG_OPTIONS.maxBatchBytes;
   }
 
-  /** As `HostedMachines.refuseGrowth`. */
-  refuseGrowth(command: unknown): Promise<never> | undefined {
-    return this.#options.machines.refuseGrowth(this.partition.topic, command);
+  /** A promise that rejects if the cluster lacks the command's feature, or as `HostedMachines.refuseGrowth`. */
+  refuse(command: unknown): Promise<never> | undefined {
+    const { machines, plane } = this.#options;
+    const { topic } = this.partition;
+    return refuseEarly(topic, command, plane.controller.machine.version) ?? machines.refuseGrowth(topic, command);
   }
 
   /** The machine of this node's replica, while that is a member of the partition. */

@@ -90,7 +90,7 @@ export class MachineSession<Machine extends AnyStateMachine = AnyStateMachine> {
     origin: Origin,
   ): Promise<AnswerOf<Machine>> {
     if (this.#ended !== undefined) return Promise.reject(this.#ended);
-    const refusal = this.#route.refuseGrowth(command);
+    const refusal = this.#route.refuse(command);
     if (refusal !== undefined) return refusal;
     return this.#batcher.addCommand(command, body, signal, this.#route.changeIdOf(origin)) as Promise<
       AnswerOf<Machine>

@@ -1,4 +1,5 @@
 /** Validates callers' arguments. A bad value in a log would stop the state machine on every replica. */
+import { type Feature, FEATURES, supports } from '../../conventions/features.js';
 import { VarveError } from '../../main.js';
 import { DEAD_LETTER_REASONS } from './message-format.js';
 import type { ConsumeOptions, TakeOptions, Message, Queue, QueueSettings, TopologyEntry } from './types.js';
@@ -68,6 +69,30 @@ const SETTINGS: Rules<QueueSettings> = {
   metadata: ANY,
 };
 
+/**
+ * A new queue setting does not compile until it is listed here, with the feature of the shard version that knows it: see CONTRIBUTING.md.
+ * `dropsByPriority` needs none, since older shards always drop by priority.
+ */
+const SETTING_FEATURES: Readonly<Record<keyof QueueSettings, Feature>> = {
+  ttlMs: 'state-machines',
+  maxPriority: 'state-machines',
+  maxLength: 'state-machines',
+  maxBytes: 'state-machines',
+  overflow: 'state-machines',
+  dropsByPriority: 'state-machines',
+  ackTimeoutMs: 'state-machines',
+  backoffMs: 'state-machines',
+  maxDeliveries: 'state-machines',
+  deadLetter: 'state-machines',
+  singleActiveConsumer: 'state-machines',
+  stickyGroups: 'state-machines',
+  tickets: 'state-machines',
+  deduplicationMs: 'state-machines',
+  autoDelete: 'state-machines',
+  expiresMs: 'state-machines',
+  metadata: 'state-machines',
+};
+
 const MESSAGE: Rules<Message> = {
   body: BYTES,
   protocol: STRING,
@@ -128,6 +153,16 @@ export function checkDeclaration(name: string, settings: QueueSettings): void {
   checkSize('queue settings', settings);
   if (settings.deadLetter !== undefined && 'queue' in settings.deadLetter && settings.deadLetter.queue === name) {
     throw invalid('deadLetter', settings.deadLetter, 'another queue');
+  }
+}
+
+/** An older replica would ignore a newer setting, and so its state would differ. @throws VarveError UNSUPPORTED_VERSION */
+export function requireFeatures(settings: QueueSettings, featureLevel: number): void {
+  for (const [name, value] of Object.entries(settings)) {
+    const feature = SETTING_FEATURES[name as keyof QueueSettings];
+    if (value === undefined || feature === 'state-machines' || supports(featureLevel, feature)) continue;
+    const message = `the queue setting ${name} needs feature level ${FEATURES[feature]}: finish the upgrade of all nodes`;
+    throw new VarveError('UNSUPPORTED_VERSION', message);
   }
 }
 

@@ -3,6 +3,7 @@
  * extended: a new command or rule needs a new version of the state machine. All commands are submitted through a
  * session.
  */
+import { SHARD_FEATURES } from '../../conventions/machine-features.js';
 import type { Queue, QueueAdjustment, QueueSettings, QueueStats, RemoteClient } from '../contract/types.js';
 
 /**
@@ -201,6 +202,9 @@ export type CommandName = keyof ShardCommands;
 export type CommandOf<Name extends CommandName> = readonly [Name, ...Parameters<ShardCommands[Name]>];
 export type AnswerOf<Name extends CommandName> = ReturnType<ShardCommands[Name]>;
 export type ShardCommand = { [Name in CommandName]: CommandOf<Name> }[CommandName];
+
+// A new command states its feature in conventions/machine-features.ts: see CONTRIBUTING.md.
+SHARD_FEATURES satisfies Record<CommandName, string>;
 
 export type ShardErrorCode = 'UNKNOWN_QUEUE' | 'QUEUE_IN_USE' | 'QUEUE_NOT_EMPTY';
 

@@ -2,6 +2,7 @@
  * The state machine that lists all queues and holds the brokers' entries. Shards create and delete queues, and tell it with
  * numbered notices. Its version counts changes, and every node keeps a copy by replaying them (topology-copy.ts).
  */
+import { TOPOLOGY_FEATURES } from '../../conventions/machine-features.js';
 import { invariant, type PartedStateMachine } from '../../main.js';
 import type { Notice } from '../shard/shard-commands.js';
 import { heapBytes } from '../contract/heap-bytes.js';
@@ -28,6 +29,9 @@ export type TopologyCommand =
   /** This command and the next need the feature 'connection-fences'. See `Topology.fence` and `RequestGuard`. */
   | readonly ['fence', fence: Fence]
   | readonly ['guarded', command: TopologyCommand, fence: Fence | undefined, ifId: number | undefined];
+
+// A new command states its feature in conventions/machine-features.ts: see CONTRIBUTING.md.
+TOPOLOGY_FEATURES satisfies Record<TopologyCommand[0], string>;
 
 export interface TopologyAnswer {
   readonly version: number;

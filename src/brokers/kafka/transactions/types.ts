@@ -2,6 +2,7 @@
  * What the transaction coordinator stores: its commands and its state. Logs of every release must stay readable, so fields are
  * only ever added, and a change of meaning needs a new `StateMachine.version`.
  */
+import { KAFKA_TRANSACTION_FEATURES } from '../../../conventions/machine-features.js';
 import type { TransactionResult } from '../../../main.js';
 import type { Seal } from '../coordinator/homes.js';
 
@@ -109,6 +110,9 @@ export interface ConfigureCommand {
 
 export type ProducerCommand = InitCommand | AddCommand | EndCommand | MarkedCommand | AbortHangingCommand;
 export type TransactionCommand = ProducerCommand | RetireCommand | ConfigureCommand | Seal;
+
+// A new command states its feature in conventions/machine-features.ts: see CONTRIBUTING.md.
+KAFKA_TRANSACTION_FEATURES satisfies Record<TransactionCommand['type'], string>;
 
 /** Retired ids with consecutive numbers, which were last used on one day. See retired-ids.ts. */
 export interface RetiredRun {

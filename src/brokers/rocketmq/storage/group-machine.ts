@@ -2,6 +2,7 @@
  * What RocketMQ's brokers keep about consumer groups, as a state machine that all nodes share: members, committed offsets, queue
  * locks and settings. It also numbers the queues for physical offsets. Clients divide a group's queues among themselves.
  */
+import { ROCKETMQ_GROUP_FEATURES } from '../../../conventions/machine-features.js';
 import { type Entry, invariant, type SessionInfo, type StateMachine } from '../../../main.js';
 import { QUEUE_NUMBERS } from '../protocol/message.js';
 
@@ -59,6 +60,9 @@ export type GroupCommand =
   | { readonly type: 'configure'; readonly group: string; readonly settings: GroupSettings | null }
   | { readonly type: 'number'; readonly queue: QueueRef }
   | { readonly type: 'forget'; readonly topicIds: readonly string[] };
+
+// A new command states its feature in conventions/machine-features.ts: see CONTRIBUTING.md.
+ROCKETMQ_GROUP_FEATURES satisfies Record<GroupCommand['type'], string>;
 
 export type GroupQuestion =
   | { readonly type: 'names' }

@@ -3,6 +3,7 @@
  * fields or new types, and gate any change of behaviour on `entry.version`. Settings and generated ids travel in the command,
  * because they differ between nodes. Every command is answered with a Kafka error code; `leave` with one per member.
  */
+import { KAFKA_GROUP_FEATURES } from '../../../../conventions/machine-features.js';
 import type { TransactionResult } from '../../../../main.js';
 import type { Seal } from '../../coordinator/homes.js';
 
@@ -206,6 +207,9 @@ export type GroupCommand =
   | DeleteOffsets
   | CleanUp
   | ReplaceTopicIds;
+
+// A new command states its feature in conventions/machine-features.ts: see CONTRIBUTING.md.
+KAFKA_GROUP_FEATURES satisfies Record<GroupCommand['type'], string>;
 
 export type PartitionKey = `${string}:${number}`;
 

@@ -1,0 +1,44 @@
+// An older replica ignores a field that it does not know, and so comes to another state. So every field that a replicated command or
+// setting has gained since 0.7.0 names the feature that guards it. The build in dist/ is tested.
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { gunzipSync } from 'node:zlib';
+import { expect, test, vi } from 'vitest';
+import { FEATURES } from '../../src/conventions/features.js';
+import { COMPILER_ENV } from '../example-project.js';
+import { sharedDirectory } from '../temporary-directory.js';
+import { FIXTURES, ROOT } from './release.mjs';
+import { replicatedShapes } from './replicated-shapes.mjs';
+
+const RELEASED = { commit: 'af88ea51', level: 11 };
+
+/** The beginnings of the facts that were added since, each with the feature that the code asks for before it writes them. */
+const ADDED: Record<string, keyof typeof FEATURES> = {
+  'table.forget': 'table-purges',
+  'tableCalls.append<6>': 'ordered-streams',
+};
+
+const scratch = sharedDirectory();
+
+test('no replicated command or setting has gained a field without a feature', () => {
+  for (const [name, value] of Object.entries(COMPILER_ENV)) vi.stubEnv(name, value);
+  const file = join(FIXTURES, RELEASED.commit, 'replicated-shapes.txt.gz');
+  const released = new Set(gunzipSync(readFileSync(file)).toString().split('\n'));
+  const current = replicatedShapes(ROOT, scratch);
+  expect(current).toContain('controller.delete-topic.topicId: string');
+
+  const added = current.filter((fact) => !released.has(fact));
+  const advice =
+    'Write these only if supports(level, feature), and name that feature in ADDED: see "Adding" in CONTRIBUTING.md';
+  const beginnings = Object.keys(ADDED);
+  expect(
+    added.filter((fact) => !beginnings.some((each) => fact.startsWith(each))),
+    advice,
+  ).toEqual([]);
+  expect(
+    beginnings.filter((each) => !added.some((fact) => fact.startsWith(each))),
+    'unused',
+  ).toEqual([]);
+  for (const [fact, feature] of Object.entries(ADDED))
+    expect(FEATURES[feature], `${fact} needs a feature that no release has`).toBeGreaterThan(RELEASED.level);
+});
