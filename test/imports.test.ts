@@ -49,12 +49,13 @@ const REFUSED = {
   'src/listener/random.ts': "export { randomUUID } from 'node:crypto';",
   'src/brokers/socket.ts': "export { connect } from 'node:net';",
   'src/rpc/socket.ts': "export { connect } from 'node:tls';",
+  'src/http/origin.ts': 'export const purge = (node) => node.cluster.deleteTopic("orders");',
   'src/store/timer.ts': "export { setTimeout } from 'node:timers/promises';",
 };
 
 test('the linter refuses imports that point the wrong way or form a cycle, and real I/O or time in simulated code', () => {
   const project = temporaryDirectory();
-  for (const file of ['biome.json', 'scripts/imports.grit', '.gitignore'])
+  for (const file of ['biome.json', 'scripts/imports.grit', 'scripts/origins.grit', '.gitignore'])
     cpSync(join(root, file), join(project, file));
   for (const [file, code] of Object.entries({ ...ALLOWED, ...REFUSED })) {
     mkdirSync(dirname(join(project, file)), { recursive: true });

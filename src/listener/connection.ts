@@ -16,7 +16,14 @@ import {
   VarveError,
   type WorkCounters,
 } from '../main.js';
-import { hasEnded, NO_CLIENT, type Origin, type RequestKind, whenSocketsRead } from '../concurrency/change-origin.js';
+import {
+  hasEnded,
+  NO_CLIENT,
+  type Origin,
+  type RequestKind,
+  requireAwaited,
+  whenSocketsRead,
+} from '../concurrency/change-origin.js';
 import type { SaslExchange } from './authenticator.js';
 import type { Budget } from './budget.js';
 import { ClientLogin, type LoginHost } from './client-login.js';
@@ -274,10 +281,15 @@ export class BrokerConnection {
    * @param client for a protocol whose clients can give up a single request, and keep the connection
    * @internal
    */
-  originOf(kind: RequestKind, client: Origin = this): Origin {
+  originOfRequest(kind: RequestKind, client: Origin = this): Origin {
     if (kind === 'adds') return NO_CLIENT;
     const mayLeaveEarly = kind === 'ordered' || this.#host.protocol.clientsLeaveEarly === true;
     return mayLeaveEarly ? new HeldUpOrigin(client, this.environment, this.#host.freezes) : client;
+  }
+
+  /** Resolves unless the request's client has given up. @throws VarveError CHANGE_FAILED @internal */
+  requireAwaited(origin: Origin = this): Promise<void> {
+    return requireAwaited(this.environment, origin);
   }
 
   /** Like `origin.isAbandoned`, but first lets the event loop read the socket, whose closing a frozen process has not seen yet. @internal */

@@ -85,9 +85,9 @@ function watchInternalMachines({ ledgers }) {
   const machines = new Set();
   const prototype = Object.getPrototypeOf(ledgers[0]);
   const { submit } = prototype;
-  prototype.submit = function (command) {
+  prototype.submit = function (command, ...rest) {
     if (!ledgers.includes(this)) machines.add(this);
-    return submit.call(this, command);
+    return submit.call(this, command, ...rest);
   };
   return async () => {
     const leaders = [...machines].filter((machine) => machine.isLeading);

@@ -1,5 +1,6 @@
 /** The queue engine under the memory alarm, and calls that write nothing, on simulated nodes. */
 import { expect, test, vi } from 'vitest';
+import { NO_CLIENT } from '../../src/concurrency/change-origin.js';
 import { Exchanges } from '../../src/exchange/routing/exchanges.js';
 import type { Delivery } from '../../src/queue/main.js';
 import type { SimulatedCluster } from '../cluster/simulated-cluster.js';
@@ -205,10 +206,10 @@ test('no command removes more than 1,000 bindings of a deleted exchange', () =>
     await exchanges.declare({ vhost: '/', name: 'x', type: 'direct', arguments: new Map() });
     const source = exchanges.get('/', 'x');
     await times(1100, (i) => exchanges.bind({ source, destination, routingKey: `${i}`, arguments: new Map() }));
-    expect(await exchanges.delete(source, true)).toBe(false);
+    expect(await exchanges.delete(source, true, NO_CLIENT)).toBe(false);
     const { machine } = engine.topology.handle.local;
     const [before, apply] = [machine.changeCount, vi.spyOn(machine, 'apply')];
-    await exchanges.delete(source, false);
+    await exchanges.delete(source, false, NO_CLIENT);
     await cluster.until(() => machine.catalog.entries.size === 0);
     expect(apply.mock.results.slice(-2).map(({ value }) => value.version - before)).toEqual([1000, 1101]);
   }));

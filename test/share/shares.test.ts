@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { NO_CLIENT } from '../../src/concurrency/change-origin.js';
 import { BatchBuilder, isTransient, retry } from '../../src/main.js';
 import { type Received, type ReceiveOptions, Shares, shareMachines } from '../../src/share/main.js';
 import { hashOf, SHARDS, SHARE_TOPIC } from '../../src/share/share-shard.js';
@@ -71,10 +72,10 @@ test('any node can acquire and settle records, and waiting consumers wake for ne
       false,
       'b',
     ]);
-    await shares(1).reset('g', [{ topic: 'jobs', partition: 0, offset: 8 }]);
+    await shares(1).reset('g', [{ topic: 'jobs', partition: 0, offset: 8 }], NO_CLIENT);
     expect(await receive(3)).toEqual(['n3:1']);
     expect(await shares(3).groups()).toEqual(['g']);
-    await shares(2).delete('g');
+    await shares(2).delete('g', undefined, NO_CLIENT);
     expect(await shares(3).groups()).toEqual([]);
   }));
 

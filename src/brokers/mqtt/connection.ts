@@ -252,7 +252,7 @@ export class MqttConnection implements FrameHandler, Member {
     const [{ node, settings }, transport] = [this.#host, this.#transport];
     const { clean = false, keepalive = 0, properties } = packet;
     [this.#state, this.#version, this.#isBridge] = ['connecting', packet.protocolVersion!, packet.bridgeMode === true];
-    const origin = transport.originOf(REQUEST_KINDS.connect);
+    const origin = transport.originOfRequest(REQUEST_KINDS.connect);
     const { promptStamp } = this.#host;
     const client = new Client(node, transport, packet, this.#fail);
     // The wait for a password's hash says nothing about the quorum.

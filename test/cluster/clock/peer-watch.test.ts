@@ -56,9 +56,9 @@ test('the topics that brokers create as a cluster is founded divide it into sets
 
 test("a new cluster's first topics do not wait for a host whose nodes register late, and are spread when it comes", () => {
   const { submit } = Controller.prototype;
-  vi.spyOn(Controller.prototype, 'submit').mockImplementation(function (command) {
+  vi.spyOn(Controller.prototype, 'submit').mockImplementation(function (command, ...rest) {
     const isLate = command.type === 'register-node' && command.node.rack === 'host0' && !isReleased;
-    return isLate ? Promise.reject(new VarveError('TIMEOUT', 'lost')) : submit.call(this, command);
+    return isLate ? Promise.reject(new VarveError('TIMEOUT', 'lost')) : submit.call(this, command, ...rest);
   });
   let isReleased = false;
   const scenario = async (cluster) => {

@@ -58,8 +58,12 @@ test('any node accepts commands, and its answers reflect all earlier ones', asyn
 
 test('a topic from the node configuration exists even before the controller has registered it', async () => {
   const { submit } = Controller.prototype;
-  const held = vi.spyOn(Controller.prototype, 'submit').mockImplementation(function (this: Controller, command) {
-    if (command.type !== 'adopt-topic') return submit.call(this, command);
+  const held = vi.spyOn(Controller.prototype, 'submit').mockImplementation(function (
+    this: Controller,
+    command,
+    ...rest
+  ) {
+    if (command.type !== 'adopt-topic') return submit.call(this, command, ...rest);
     return Promise.reject(new VarveError('NOT_LEADER', 'held back by the test'));
   });
   onTestFinished(() => held.mockRestore());

@@ -169,8 +169,12 @@ test('no new partition is placed on a disk that was replaced', async () => {
   await cluster.stopNode(3);
   rmSync(cluster.directoryOf(3), { recursive: true });
   const { submit } = Controller.prototype;
-  const held = vi.spyOn(Controller.prototype, 'submit').mockImplementation(function (this: Controller, command) {
-    if (command.type !== 'register-node') return submit.call(this, command);
+  const held = vi.spyOn(Controller.prototype, 'submit').mockImplementation(function (
+    this: Controller,
+    command,
+    ...rest
+  ) {
+    if (command.type !== 'register-node') return submit.call(this, command, ...rest);
     return Promise.reject(new VarveError('NOT_LEADER', 'held back by the test'));
   });
   onTestFinished(() => held.mockRestore());

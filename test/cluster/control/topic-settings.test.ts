@@ -166,9 +166,9 @@ describe('a topic whose configuration file entry has changed', () => {
 test('a configured topic can be altered before the controller has registered it', async () => {
   const { submit } = Controller.prototype;
   let isHeldBack = true;
-  vi.spyOn(Controller.prototype, 'submit').mockImplementation(function (this: Controller, command) {
+  vi.spyOn(Controller.prototype, 'submit').mockImplementation(function (this: Controller, command, ...rest) {
     if (isHeldBack && command.type === 'adopt-topic') return Promise.reject(new VarveError('NOT_LEADER', 'not yet'));
-    return submit.call(this, command);
+    return submit.call(this, command, ...rest);
   });
   const asking = vi.spyOn(Controller.prototype, 'queryTopics');
   onTestFinished(() => void vi.restoreAllMocks());

@@ -113,7 +113,7 @@ export class OpenWireConnection implements FrameHandler {
   }
 
   #handle(command: Structure, budget: RequestBudget): Promise<unknown> | undefined {
-    const origin = this.#transport.originOf(kindOf(command));
+    const origin = this.#transport.originOfRequest(kindOf(command));
     switch (command.type) {
       case 'KeepAliveInfo':
         return void (command.responseRequired && this.#send({ type: 'KeepAliveInfo' }));

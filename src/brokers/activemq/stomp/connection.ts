@@ -171,7 +171,7 @@ export class StompConnection implements FrameHandler {
     const clientId = headers.get('client-id');
     const client = new Client(router, transport, { clientId, onLost: (error) => this.#close(error) });
     try {
-      if (clientId !== undefined) await client.claimId(transport.originOf('adds'));
+      if (clientId !== undefined) await client.claimId(transport.originOfRequest('adds'));
       if (transport.closed) throw new VarveError('CLOSED', 'the client has gone');
     } catch (error) {
       this.#onFinishing(client.close());

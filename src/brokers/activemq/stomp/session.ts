@@ -67,7 +67,7 @@ export class Session {
     this.#names.forgetUncreated();
     if (!Object.hasOwn(REQUEST_KINDS, command))
       throw new VarveError('PROTOCOL_ERROR', `Unknown STOMP action: ${command}`);
-    const origin = this.#transport.originOf(REQUEST_KINDS[command]!);
+    const origin = this.#transport.originOfRequest(REQUEST_KINDS[command]!);
     if (command === 'SUBSCRIBE') return this.#subscribe(headers);
     if (command === 'SEND') await this.#send(frame, budget);
     else if (command === 'ACK' || command === 'NACK') await this.#acknowledge(command, headers);

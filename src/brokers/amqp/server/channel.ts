@@ -282,7 +282,7 @@ export class Channel {
 
   /** Returns the step that executes a method. Call it when the method arrives, so that a late one can be dropped: see late-requests.ts. */
   #stepOf(method: Method): Step {
-    const origin = this.connection.originOf(kindOf(method));
+    const origin = this.connection.originOfRequest(kindOf(method));
     if (origin === NO_CLIENT) return () => this.#execute(method, origin);
     const checkTarget = pinTarget(this.host, method, this.#lastQueue);
     const run = async (): Promise<void> => {

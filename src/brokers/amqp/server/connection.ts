@@ -133,8 +133,8 @@ export class AmqpConnection implements FrameHandler {
     return this.#transport.quota;
   }
 
-  originOf(kind: RequestKind): Origin {
-    return this.#transport.originOf(kind);
+  originOfRequest(kind: RequestKind): Origin {
+    return this.#transport.originOfRequest(kind);
   }
 
   hasGivenUp(origin: Origin): Promise<boolean> {

@@ -3,7 +3,6 @@
  *
  *   DeleteTopics   6   topics can be named by id
  */
-import { requireAwaited } from '../../../concurrency/change-origin.js';
 import { type TopicView, withoutRaftBatches } from '../../../main.js';
 import { checkLeader, partitionOf, topicNamed, topicWithId } from '../data/topics.js';
 import { DeleteRecords, DeleteTopics } from '../protocol/apis/admin.js';
@@ -86,7 +85,7 @@ async function deleteRecords(
     if (topic.settings.cleanup === 'compact') throw new KafkaError('POLICY_VIOLATION');
     const { offset: end } = await partition.offsetFor('end');
     if (offset < HIGH_WATERMARK || offset > end) throw new KafkaError('OFFSET_OUT_OF_RANGE');
-    await requireAwaited(context.node.environment, context.origin);
+    await context.connection.transport.requireAwaited(context.origin);
     return { lowWatermark: await partition.deleteBefore(offset === HIGH_WATERMARK ? end : offset) };
   };
   return {

@@ -4,7 +4,6 @@
  * A node lists the groups that it coordinates; ListGroups 4 filters by state and 5 by type. DescribeGroups shows classic groups and
  * ConsumerGroupDescribe the others. Before DescribeGroups 6, a group that is not found is Dead, without an error (KIP-1043).
  */
-import { requireAwaited } from '../../../concurrency/change-origin.js';
 import { listedNames, stepsFor, storedIds } from '../coordinator/short-names.js';
 import { topicNamed } from '../data/topics.js';
 import type {
@@ -166,7 +165,7 @@ export const deleteGroups: Handler<typeof DeleteGroups> = async ({ groupsNames }
     try {
       const leader = await leaderFor(context, 'delete', groupId);
       const group = await storedId(leader.machine, groupId);
-      await requireAwaited(context.node.environment, context.origin);
+      await context.connection.transport.requireAwaited(context.origin);
       if (leader.machine.share(group)?.members.size === 0) {
         await leader.confirm();
         if (leader.machine.share(group)?.members.size === 0)
@@ -186,7 +185,7 @@ export const offsetDelete: Handler<typeof OffsetDelete> = async ({ groupId, topi
   if (topics.some(({ name }) => context.node.cluster.view.topic(name) === undefined)) await coordinator.syncTopics();
   await leader.confirm();
   await coordinator.resolveTopics(leader, [groupId]);
-  await requireAwaited(context.node.environment, context.origin);
+  await context.connection.transport.requireAwaited(context.origin);
   const named = new Set(topics.map(({ name }) => name));
   const subscribed = leader.machine.groups.get(groupId)?.membership.subscribedTopics((name) => named.has(name));
   const doomed: [string, number[]][] = [];

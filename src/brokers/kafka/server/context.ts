@@ -57,7 +57,7 @@ export class Context implements RequestContext {
     this.broker = broker;
     this.node = broker.node;
     this.connection = connection;
-    this.origin = connection.transport.originOf(kind);
+    this.origin = connection.transport.originOfRequest(kind);
     this.api = api;
     this.version = version;
     this.clientId = clientId ?? '';

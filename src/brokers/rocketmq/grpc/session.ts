@@ -1,6 +1,6 @@
 /** The calls of one connection: checks each one's signature, decodes its requests, runs its method, and encodes the answers. */
 import { createHmac, timingSafeEqual } from 'node:crypto';
-import { type Origin, type RequestKind, requireAwaited } from '../../../concurrency/change-origin.js';
+import type { Origin, RequestKind } from '../../../concurrency/change-origin.js';
 import type { BrokerConnection } from '../../../listener/connection.js';
 import type { RequestBudget } from '../../../listener/request-budget.js';
 import { LARGE_BODY_BYTES } from '../protocol/message.js';
@@ -128,8 +128,8 @@ export class Session {
       if (!this.#calls.has(call)) return;
       const context = { ...known, budget, deadline, signal: stop.signal, write, ifLost };
       const request = decode(found.request, message, budget);
-      const origin = transport.originOf(found.kindOf(request), client);
-      if (origin.isHeldUp) await requireAwaited(transport.environment, origin);
+      const origin = transport.originOfRequest(found.kindOf(request), client);
+      if (origin.isHeldUp) await transport.requireAwaited(origin);
       write({ status: OK, ...(await found.run(this, request, context)) });
       if (!isStream) end();
     };

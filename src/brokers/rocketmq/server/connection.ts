@@ -122,7 +122,7 @@ export class RocketmqConnection implements FrameHandler {
     if (request.flag & Flag.Response) return void this.#client.onResponse(request);
     const { transport } = this.#client;
     const kind = REQUESTS.get(request.code)?.[0] ?? 'adds';
-    const origin = transport.originOf(kind === 'ordered' && request.flag & Flag.OneWay ? 'adds' : kind);
+    const origin = transport.originOfRequest(kind === 'ordered' && request.flag & Flag.OneWay ? 'adds' : kind);
     // Clients never send their secret key, so a token takes the place of the optional security token.
     const token = request.optional('SecurityToken');
     const hasToken = transport.isToken(token);

@@ -7,7 +7,6 @@
  * Standbys are named by position, not by node: a client has one address for each name, from whichever node it asked last, and the
  * names must stand for different nodes.
  */
-import { requireAwaited } from '../../../concurrency/change-origin.js';
 import { type Address, type NodeView, VarveError } from '../../../main.js';
 import { quote, RemotingError, Status } from '../protocol/codes.js';
 import { type Content, jsonBody } from '../protocol/command.js';
@@ -133,7 +132,7 @@ export const createTopic: Handler = async (broker, client, request, _budget, ori
   const { cluster } = broker.node;
   // Catch up first: mqadmin repeats the request on every node, so another may have just created the topic.
   await cluster.sync();
-  await requireAwaited(broker.node.environment, origin);
+  await client.transport.requireAwaited(origin);
   const topic = await broker.ensureTopic(client, name, queues);
   if (topic.partitions.length !== queues) {
     await cluster.addPartitions(topic.name, queues, { origin });
