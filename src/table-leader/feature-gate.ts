@@ -3,7 +3,7 @@ import { VarveError } from '../errors/errors.js';
 import type { RunningMachine } from '../machine/running-machine.js';
 import { keyOf } from '../table-state/key-map.js';
 import { lastLinkOf, orderBaseOf } from '../table-state/order-keys.js';
-import { type Call, needsLevel9, ORDER_VERSION } from '../table-state/table-calls.js';
+import { type Call, needsLevel9 } from '../table-state/table-calls.js';
 import {
   COMMAND_FEATURES,
   needsLevel,
@@ -59,34 +59,28 @@ export class FeatureGate {
    * @throws VarveError INVALID_ARGUMENT, as a leader of an earlier release does, so that handles need to recognize only one code
    */
   admit(calls: readonly Call[]): Promise<void> | undefined {
+    const feature = this.#meetsLoadedOrder(calls) ? 'ordered-streams' : newestFeatureOf(calls);
+    if (!this.has(feature)) return this.#require(feature);
     // A `clear` works at every level, but is atomic only with large batches.
-    const mayClearBetter = !this.has('large-table-batches') && calls.some(([kind]) => kind === 'clear');
-    const isKnown = this.has(newestFeatureOf(calls)) && !this.#mayMissOrder(calls);
-    return isKnown && !mayClearBetter ? undefined : this.#admit(calls, mayClearBetter);
+    const mayClearBetter = !this.has('large-table-batches') && this.allows('large-table-batches');
+    return mayClearBetter && calls.some(([kind]) => kind === 'clear')
+      ? this.#require('large-table-batches')
+      : undefined;
   }
 
-  async #admit(calls: readonly Call[], mayClearBetter: boolean): Promise<void> {
+  async #require(feature: TableFeature): Promise<void> {
+    if (await this.enable(feature)) return;
     const { name } = this.#host;
-    const hasOrder = this.#mayMissOrder(calls) && (await this.#running.query(() => this.#hasOrder(calls)));
-    const feature = hasOrder ? 'ordered-streams' : newestFeatureOf(calls);
-    if (!(await this.enable(feature))) {
-      if (feature === 'large-table-batches') throw needsLevel9(name);
-      throw new VarveError('INVALID_ARGUMENT', needsLevel(name, feature).message);
-    }
-    if (mayClearBetter && this.allows('large-table-batches')) await this.enable('large-table-batches');
+    if (feature === 'large-table-batches') throw needsLevel9(name);
+    throw new VarveError('INVALID_ARGUMENT', needsLevel(name, feature).message);
   }
 
   /**
    * A dump brings an order's keys as plain puts, so a table can have an order before the version that writes its links. An append must not
-   * slip past that order. A new leader may not have those keys yet.
+   * slip past that order.
    */
-  #mayMissOrder(calls: readonly Call[]): boolean {
-    const running = this.#running;
-    if (running.version >= ORDER_VERSION || !calls.some(([kind]) => kind === 'append')) return false;
-    return !running.isLeading || this.#hasOrder(calls);
-  }
-
-  #hasOrder(calls: readonly Call[]): boolean {
+  #meetsLoadedOrder(calls: readonly Call[]): boolean {
+    if (this.has('ordered-streams')) return false;
     const { index } = this.#running.machine;
     return calls.some(
       ([kind, , , set]) => kind === 'append' && lastLinkOf(index, orderBaseOf(keyOf(set))) !== undefined,

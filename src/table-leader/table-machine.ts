@@ -301,6 +301,8 @@ export class TableMachine extends TableState {
     const { memory, environment } = this.#host;
     if (!this.#hasSpaceFor(calls)) await this.#awaitSpace(session, calls);
     if (this.#heardAt.has(id)) this.#heardAt.set(id, environment.monotonic());
+    // A new leader must know all sessions and keys before it judges the request.
+    if (!this.#running.isLeading) await this.#running.query(() => {});
     const admitting = this.#gate.admit(calls);
     if (admitting !== undefined) await admitting;
     await this.#reclaimer.backlog;
@@ -329,7 +331,6 @@ export class TableMachine extends TableState {
    */
   #answerToDuplicate([id, nonce, sequence]: SessionTag): RequestOutcome | undefined {
     const running = this.#running;
-    if (!running.isLeading) return undefined;
     const row = running.sessions.get(id);
     if (row === undefined) return id < running.next ? 'ended' : undefined;
     if (row.nonce !== nonce || row.next <= sequence) return undefined;

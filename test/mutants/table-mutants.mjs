@@ -2,6 +2,8 @@
 const killer = { workload: 'table', seeds: [1, 30] };
 const MACHINE = 'src/table-leader/table-machine.ts';
 const STATE = 'src/table-state/table-state.ts';
+const PURGER = 'src/table-leader/purger.ts';
+const purging = (test) => ({ files: ['test/table/purge/cluster.test.ts'], test });
 const QUEUE = 'src/table/call-queue.ts';
 
 export const tableMutants = [
@@ -147,5 +149,54 @@ export const tableMutants = [
     file: 'src/table/transfer/salvage.ts',
     changes: [['rest.hasLostKeys ? withShiftedId', 'rest.hasLostKeys && idShift === 0 ? withShiftedId']],
     killer: { files: ['test/table/transfer/salvage.test.ts'], test: 'has another id' },
+  },
+  {
+    name: 'table-purge-keeps-the-history',
+    says: 'a purge leaves the history, so the snapshot of its copy has a deleted key',
+    file: PURGER,
+    changes: [['await this.#forget(run, await running.inspect(() => running.next));', '']],
+    killer: { workload: 'purges', seeds: [1, 30] },
+  },
+  {
+    name: 'table-purge-ignores-a-snapshot',
+    says: 'a purge does not wait for a snapshot that began before the deletion',
+    file: PURGER,
+    changes: [['await reclaimer.settled();', '']],
+    killer: purging('is waited for'),
+  },
+  {
+    name: 'table-purge-keeps-an-answer',
+    says: 'a purge leaves a session whose last answer has a deleted key',
+    file: PURGER,
+    changes: [['key !== null || value !== null', 'key === undefined || value !== null']],
+    killer: { files: ['test/table/purge/local.test.ts'], test: 'no file has' },
+  },
+  {
+    name: 'table-purge-skips-a-node',
+    says: 'a purge counts a node that is down as erased',
+    file: PURGER,
+    changes: [["reply.state === 'done'", "reply.state === 'done' || reply.state === 'failed'"]],
+    killer: purging('stops during the copy'),
+  },
+  {
+    name: 'table-purge-unlinks-live-records',
+    says: 'a purge deletes a link that still has some of its records',
+    file: 'src/table-state/order-keys.ts',
+    changes: [['record.number > link.last - link.count', 'record.number > link.last']],
+    killer: { files: ['test/table/purge/local.test.ts'], test: 'no file has' },
+  },
+  {
+    name: 'table-logs-a-late-duplicate',
+    says: 'a repeated request is appended again, with values that a purge has erased',
+    file: MACHINE,
+    changes: [['if (known !== undefined) return outcomesOf(known);', 'void known;']],
+    killer: purging('late duplicate'),
+  },
+  {
+    name: 'table-returns-unchecked-blocks',
+    says: 'a value is returned although its block has changed since its batch was checked',
+    file: 'src/table-leader/block-checksums.ts',
+    changes: [['BLOCK_BYTES]) return false;', 'BLOCK_BYTES]) return true;']],
+    killer: { files: ['test/table/block-checksums.test.ts'], test: 'flips later' },
   },
 ];

@@ -84,6 +84,7 @@ export const WORKLOADS: Readonly<Record<string, () => Promise<WorkloadFactory>>>
   openwire: async () => (await import('./openwire-workload.js')).openWireWorkload,
   operators: async () => (await import('./operators-workload.js')).operatorsWorkload,
   outages: async () => (await import('./outages-workload.js')).outagesWorkload,
+  purges: async () => (await import('./purges-workload.js')).purgesWorkload,
   queues: async () => (await import('./queues-workload.js')).queueWorkload,
   rocketmq: async () => (await import('./rocketmq-workload.js')).rocketmqWorkload,
   'rocketmq-grpc': async () => (await import('./rocketmq-grpc-workload.js')).rocketmqGrpcWorkload,

@@ -13,6 +13,7 @@ test.each([
   ['mqtt', 1, { simulatedMs: 8000 }, ['acknowledged']],
   ['mqtt', 2, { simulatedMs: 8000 }, ['acknowledged']],
   ['openwire', 1, { simulatedMs: 8000 }, ['acknowledged']],
+  ['purges', 1, { simulatedMs: 10_000 }, ['purges']],
   ['queues', 1, { simulatedMs: 6000 }, ['half messages appended']],
   ['share', 1, { simulatedMs: 15_000 }, ['confirmed', 'redelivered']],
   ['stomp', 2, { simulatedMs: 8000 }, ['acknowledged']],
