@@ -6,7 +6,9 @@ import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import type { AbstractLevel } from 'abstract-level';
+import { Prng } from '../../harness/prng.js';
 import { memoryBytes } from '../../harness/process-cost.js';
+import { pacedGetManyMs, pacedGetUs } from './paced-reads.js';
 
 const BATCH_KEYS = 500;
 const GETS = 50_000;
@@ -64,11 +66,18 @@ const reopenMs = await timed(async () => {
   await level.get(keyOf(1));
 });
 
+const random = new Prng(1);
+const anyKey = (): string => keyOf(random.below(keys));
+const firstPacedUs = await pacedGetUs(level, anyKey);
+
 let getMs = 0;
 for (let i = 0; i < GETS; i++) {
   const key = keyOf((i * 104_729) % keys);
   getMs += await timedCall(async () => assert.equal((await level.get(key))?.length, 100));
 }
+
+const pacedUs = await pacedGetUs(level, anyKey);
+const getManyMs = await pacedGetManyMs(level, anyKey);
 
 let rows = 0;
 const scanMs = await timed(async () => {
@@ -86,6 +95,9 @@ level = await open('chained');
 const chainedLoadMs = await load((puts) =>
   puts.reduce((batch, { key, value }) => batch.put(key, value), level.batch()).write(SYNC),
 );
+// An earlier version of the table has no purge, and classic-level has none.
+const { purge } = level as { purge?: () => Promise<void> };
+const purgeMs = purge && (await timed(() => purge.call(level)));
 await level.close();
 rmSync(folder, { recursive: true });
 
@@ -96,9 +108,13 @@ const figures = {
   closeMs,
   reopenMs,
   getUs: (1000 * getMs) / GETS,
+  firstPacedUs,
+  pacedUs,
+  getManyMs,
   rowUs: (1000 * scanMs) / keys,
   pagedRowUs: (1000 * pagedScanMs) / keys,
   memoryMib,
 };
 export type Figures = typeof figures;
-console.log(JSON.stringify(figures));
+export type Run = Figures & { readonly purgeMs?: number };
+console.log(JSON.stringify({ ...figures, purgeMs }));

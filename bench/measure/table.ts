@@ -23,7 +23,7 @@ import { integerArgument } from '../../src/input/argument.js';
 import { Table, type TableOptions } from '../../src/table/main.js';
 import { startServer } from '../peers/server.js';
 import { CLASSIC_LEVEL, diskBytes, installClassicLevel, shown, verdict } from './level-comparison.js';
-import type { Figures } from './table-million.js';
+import type { Figures, Run } from './table-million.js';
 
 const MIB = 2 ** 20;
 const WRITERS = 64;
@@ -179,6 +179,9 @@ const MILLION_ROWS: readonly (readonly [keyof Figures, string, number?])[] = [
   ['closeMs', 'close, ms'],
   ['reopenMs', 'reopen and first get, ms'],
   ['getUs', 'get, µs', 1],
+  ['firstPacedUs', 'CPU of a get at 100 a second, just after reopening, µs'],
+  ['pacedUs', 'CPU of a get at 100 a second, later, µs', 1.5],
+  ['getManyMs', 'getMany(1000) after a pause, ms', 3],
   ['rowUs', 'scan with for await, µs a key', 1],
   ['pagedRowUs', 'scan with nextv(1000), µs a key'],
   ['memoryMib', 'anonymous memory after the load, MiB'],
@@ -189,7 +192,7 @@ async function million(cleanup: Cleanup): Promise<void> {
   const systems = Object.entries({
     ...modules,
     ...(against && { other: resolvePath(against, 'dist/src/table/main.js') }),
-  }).map(([name, module]) => ({ name, module, runs: [] as Figures[] }));
+  }).map(([name, module]) => ({ name, module, runs: [] as Run[] }));
   for (let round = 0; round < rounds; round++) {
     for (const { module, runs } of round % 2 === 0 ? systems : systems.toReversed()) {
       const args = [compiled('bench/measure/table-million.js'), module, cleanup.folder(), `${keys}`];
@@ -209,6 +212,10 @@ async function million(cleanup: Cleanup): Promise<void> {
       console.log(parts.join('; '));
     }
   }
+  const purges = systems[0]!.runs.map(({ purgeMs, chainedLoadMs }) => purgeMs! / chainedLoadMs);
+  console.log(
+    `  purge, as a multiple of the load with chained batches: ${shown(purges, 2)}; ${verdict(spread(purges)!.median <= 2, '2')}`,
+  );
 }
 
 async function watches(cleanup: Cleanup): Promise<void> {
