@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import type { SimulatedCluster } from './cluster/simulated-cluster.js';
 
 /** The files below a folder that hold this text. A running store may delete one meanwhile. */
-export function filesWith(folder: string, text: string): string[] {
+export function filesWith(folder: string, text: string | Buffer): string[] {
   const has = (file: string): boolean => {
     try {
       return readFileSync(join(folder, file)).includes(text);

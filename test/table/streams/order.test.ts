@@ -1,4 +1,5 @@
 // The order of a set of streams, the listing of streams, and reading a stream with its end.
+import { randomUUID } from 'node:crypto';
 import { expect, test } from 'vitest';
 import { codeOf, keysOf, localTable, MIB } from '../tables.js';
 import { namesOf, numbersOf, take, to } from './streams.js';
@@ -140,3 +141,18 @@ test('readWithEnd gives the end whatever records it selects', async () => {
   await streams.deleteBefore('a', 9999);
   expect(await streams.readWithEnd('a')).toEqual({ records: [], ...end });
 });
+
+test.each([
+  [false, 8],
+  [true, 4.6],
+])(
+  'with ordered: %s, a GiB holds the documented %d million records of streams that are named by UUIDs',
+  async (ordered, millions) => {
+    const memoryLimitBytes = 4 * MIB;
+    const streams = localTable({ memoryLimitBytes }).streams('events', { ordered });
+    const append = () => streams.append(keysOf(100).map(() => to(randomUUID(), '')));
+    let records = 0;
+    while ((await codeOf(append())) === 'ok') records += 100;
+    expect((records * 2 ** 30) / memoryLimitBytes / (millions * 1e6)).toBeCloseTo(1, 1);
+  },
+);

@@ -1,4 +1,4 @@
-// `varve table` get, dump and load.
+// `varve table` get, dump, load and purge.
 import { randomBytes } from 'node:crypto';
 import { existsSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
@@ -7,6 +7,7 @@ import { expect, test, vi } from 'vitest';
 import { livePages } from '../../../src/table/transfer/entries.js';
 import { smallCluster } from '../../backup/small-cluster.js';
 import { varve, varveWithInput, workIn } from '../../cli/varve.js';
+import { filesWith } from '../../files-with.js';
 import { clientTable, del, keysOf, localTable, MIB, put, simulateTable } from '../tables.js';
 import { contentOf, fingerprint, folderWith, inFolder, newPath } from './folders.js';
 
@@ -133,4 +134,19 @@ test('a folder that is open, missing or named like a table of a cluster is refus
   workIn(dirname(directory));
   vi.stubEnv('VARVE_BROKERS', (await smallCluster(1)).brokers[0]);
   expect((await varveWithInput(DUMP, 'table', 'load', 'sessions')).stderr).toContain('write ./sessions');
+});
+
+test('purge erases a folder, shows its progress, and creates no table', async () => {
+  const folder = await folderWith(async (table) => {
+    await table.batch([put('SECRET'), put('kept')]);
+    await table.del('SECRET');
+  });
+  expect(await varve('table', 'purge', folder)).toEqual({
+    code: 0,
+    stdout: `purged ${folder}: no replica's files have what was deleted before\n`,
+    stderr: expect.stringMatching(/^preparing\n/),
+  });
+  expect([filesWith(folder, 'SECRET'), (await varve('table', 'get', folder, 'kept')).stdout]).toEqual([[], 'kept']);
+  const missing = newPath();
+  expect([(await varve('table', 'purge', missing)).code > 0, existsSync(missing)]).toEqual([true, false]);
 });
