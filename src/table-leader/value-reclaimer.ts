@@ -318,11 +318,13 @@ export class ValueReclaimer {
     const end = Math.min(before, space.endOfOldest(this.#isDiskLow ? PASS.partIfLow * passBytes : passBytes, values));
     // The values of a batch that is staged but not committed cannot be moved, so copying the values around them would free nothing yet.
     if (staged.firstOffset < end) return false;
+    // A large batch has its revision before its last slice is applied.
+    const revision = await this.#running.inspect((state) => state.revision);
     const finding = this.#valuesBefore(end);
     this.#step = finding;
     const found = await finding;
     for (const groups of grouped(found)) {
-      const copies = groups.map((group) => this.#copy(group));
+      const copies = groups.map((group) => this.#copy(group, revision));
       // A pass ends only when none of its copies is under way, even if one has failed. `settled` relies on that.
       this.#step = Promise.allSettled(copies).then(() => Promise.all(copies));
       await this.#step;
@@ -350,8 +352,10 @@ export class ValueReclaimer {
     }
   }
 
-  async #copy(group: readonly Found[]): Promise<void> {
-    const live = group.filter(({ key, revision }) => this.#state.index.get(key)?.revision === revision);
+  /** @param foundAt the table's revision before the values were found. While it lasts, they are all live, which spares their lookups */
+  async #copy(group: readonly Found[], foundAt: number): Promise<void> {
+    const { index, revision: now } = this.#state;
+    const live = now === foundAt ? group : group.filter(({ key, revision }) => index.get(key)?.revision === revision);
     if (live.length === 0) return;
     const values = await this.#values.read(live.map(({ place }) => place)).catch(() => this.#readEach(live));
     const copies = live.map(({ key, revision, piece }, i): Copy => [bytesOf(key), revision, values[i]!, piece]);
