@@ -169,7 +169,7 @@ export const tableMutants = [
     says: 'a purge leaves a session whose last answer has a deleted key',
     file: PURGER,
     changes: [['key !== null || value !== null', 'key === undefined || value !== null']],
-    killer: { files: ['test/table/purge/local.test.ts'], test: 'no file has' },
+    killer: purging('last answer'),
   },
   {
     name: 'table-purge-skips-a-node',

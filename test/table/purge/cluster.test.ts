@@ -54,10 +54,13 @@ test('no node has a deleted key or value afterwards, while reads, writes and a w
 
 test("a session's last answer and an open snapshot keep nothing, and only the snapshot fails", () =>
   simulate(async ({ table, open, expectPurged }) => {
-    const other = open();
+    const [other, third] = [open(), open()];
+    await Promise.all([other.open(), third.open()]);
     await table.put('read-SECRET', 'read-SECRET');
     const snapshot = table.snapshot();
-    await Promise.all([other.put('n', ''), other.iterator({ gte: 'r' }).all()]);
+    // A read that shares a request with a write leaves its keys, or the places of its values, in the session's last answer.
+    await Promise.all([other.put('n', ''), other.keys({ gte: 'r' }).all()]);
+    await Promise.all([third.put('n', ''), third.get('read-SECRET')]);
     await table.del('read-SECRET');
     await table.purge();
     await expectPurged();

@@ -25,8 +25,7 @@ test.each([
     { stream: 'kept', values: ['trimmed-SECRET', 'second'] },
     { stream: 'stream-SECRET', values: ['record-SECRET'] },
   ]);
-  // A read that shares a request with a write leaves its keys in the session's last answer.
-  await Promise.all([table.batch(kept.slice(150)), table.keys().all()]);
+  await table.batch(kept.slice(150));
   expect(secrets.filter((secret) => filesWith(directory, secret).length === 0)).toEqual([]);
   const deletions = [
     table.del('key-SECRET'),
