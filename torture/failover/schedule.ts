@@ -74,6 +74,11 @@ interface Aim {
   readonly rounds: number;
   /** The names of the situations that the schedule must bring about, whatever the seed. */
   readonly needs: readonly string[];
+  /**
+   * Situations in which a node takes a role again after it has lost a part of its log. Each step builds on the one before, which a search
+   * for all at once seldom achieves. So rounds are appended for one step after the other. A step's situations arise in one round.
+   */
+  readonly sequel?: readonly (readonly string[])[];
   readonly endings: readonly Ending[];
   readonly leaderExits: readonly Exit[];
   readonly records: readonly number[];
@@ -102,6 +107,22 @@ const MUTATIONS = 600;
 const EXTENSIONS_MAX = 100_000;
 /** The score for each situation in `Aim.needs`. It outweighs all other situations together. */
 const NEEDED_WEIGHT = 1000;
+
+/** After how many draws a step of `Aim.sequel` gives up on one round, on two, and so on. */
+const SEQUEL_DRAWS = [400, 10_000, 100_000, 1_000_000];
+const LATER_STEP_ROUNDS_MAX = 2;
+
+/** How a node has lost a part of its log: a new leader has cut its tail, or it was so far behind that a snapshot replaces its log. */
+type LogLoss = 'cut' | 'compacted';
+
+function sequelOf(loss: LogLoss): string[][] {
+  const node = `a node whose log was ${loss}`;
+  return [
+    [`a log is ${loss} while another node is away`],
+    [`${node} votes again`, `${node} leads again`],
+    [`${node} votes again after a restart`, `${node} leads again after a restart`],
+  ];
+}
 
 const QUIET: Ending = { moment: 'acknowledged', followers: 'stay' };
 const VANISHING: Ending = { moment: 'tail', followers: 'vanish' };
@@ -139,6 +160,7 @@ export const AIMS = {
       '2 tails meet',
       'a rival replaces the leader',
     ],
+    sequel: sequelOf('cut'),
     endings: [
       QUIET,
       VANISHING,
@@ -162,6 +184,7 @@ export const AIMS = {
       'a follower wakes with old requests',
       'a round does not wait for a return from a kill',
     ],
+    sequel: sequelOf('compacted'),
     endings: [QUIET, ...KILLS, { moment: 'acknowledged', followers: 'pause', isLong: true }],
     leaderExits: ['stay', 'kill', 'pause'],
     records: [1, 20],
@@ -227,6 +250,20 @@ interface Replica {
   hasLed: boolean;
   /** Whether the node was sent records while it was paused. */
   hasOldRequests: boolean;
+  /** Whether all other nodes were dead when this one got its tail. A paused one would read those records when it wakes. */
+  isTailPrivate: boolean;
+  /** Whether a leader was elected while the node was away. Its own campaigns may then not reach the term of the others. */
+  hasMissedElection: boolean;
+  /** The node's last loss of a part of its log; undefined if it has had none, or if its role may have gone to another node since. */
+  logLoss: { readonly kind: LogLoss; readonly hasRestarted: boolean } | undefined;
+}
+
+/** What a node loses when it returns to a round that commits records. */
+function logLossOf({ missed, tail, isTailPrivate, exit }: Replica): LogLoss | undefined {
+  // A paused node finds the records that it has missed in its sockets.
+  if (missed >= FAR_RECORDS) return exit === 'kill' ? 'compacted' : undefined;
+  // Only a node that was not restarted still has in memory what it knew as the leader. Its tail must reach into the round's own records.
+  return missed > 0 && tail > missed && isTailPrivate && exit === 'pause' ? 'cut' : undefined;
 }
 
 function standingOf({ missed, tail, isRival }: Replica): string {
@@ -270,6 +307,9 @@ class Forecast {
       hasHandedOver: false,
       hasLed: false,
       hasOldRequests: false,
+      isTailPrivate: false,
+      hasMissedElection: false,
+      logLoss: undefined,
     }));
   }
 
@@ -285,6 +325,10 @@ class Forecast {
 
   get #hasLeader(): boolean {
     return (this.#last?.leaderExit ?? 'stay') === 'stay';
+  }
+
+  #keepsLeader({ leader }: Round): boolean {
+    return this.#hasLeader && leader === this.#last?.leader;
   }
 
   /** Draws a random round that is possible in this state of the cluster. */
@@ -345,8 +389,9 @@ class Forecast {
    * Whether the winner of a round's election is uncertain, because more members have all committed records than the minimum that any
    * majority has: one, or two if the cluster's size is even. The roles may then go to other nodes than expected.
    */
-  #isOpen({ members, leader }: Round): boolean {
-    if (this.#hasLeader && leader === this.#last?.leader) return false;
+  #isOpen(round: Round): boolean {
+    if (this.#keepsLeader(round)) return false;
+    const { members } = round;
     const { length } = this.#replicas;
     return members.filter((role) => this.#replicas[role]!.missed === 0).length > 2 - (length % 2);
   }
@@ -395,6 +440,27 @@ class Forecast {
       }
       return found;
     });
+  }
+
+  /** The situations of `Aim.sequel` that arise in this round. They have no weight, since the search for a high score ignores them. */
+  sequelsOf(round: Round): string[] {
+    const { members, leader, records, headStart, isHandover, isHurried, rereads } = round;
+    // With all nodes present, a healthy one would hide what the node in question does.
+    if (records === 0 || isHurried || isHandover || members.length === this.#replicas.length) return [];
+    const present = members.map((role) => this.#replicas[role]!);
+    const found = (this.#keepsLeader(round) ? present : [])
+      .flatMap((replica) => logLossOf(replica) ?? [])
+      .map((loss) => `a log is ${loss} while another node is away`);
+    const { logLoss, exit } = this.#replicas[leader]!;
+    if (logLoss === undefined || this.#hasLeader || this.#isOpen(round) || !rereads) return found;
+    const node = `a node whose log was ${logLoss.kind}`;
+    const again = logLoss.hasRestarted || exit === 'kill' ? 'again after a restart' : 'again';
+    const first = present[0]!;
+    // It must refuse its vote to a node that lacks records, and must then pass those records on.
+    if (headStart === 'alone' && first.missed > 0 && first.exit === 'kill' && !first.hasMissedElection)
+      found.push(`${node} votes ${again}`);
+    if (present.some(({ missed }) => missed > 0)) found.push(`${node} leads ${again}`);
+    return found;
   }
 
   /** The situations that arise from how the last round ended, combined with which nodes run in this one. */
@@ -452,6 +518,10 @@ class Forecast {
     const isIdle = records === 0 && members.every((role) => this.#replicas[role]!.unanswered === 0);
     const followersExit = ending.followers === 'vanish' ? 'kill' : ending.followers;
     const isOpen = this.#isOpen(round);
+    const hasElection = !this.#keepsLeader(round);
+    const areOthersDead = this.#replicas.every(
+      ({ exit }, role) => members.includes(role) || (exit === 'stay' ? round.outsidersExit : exit) === 'kill',
+    );
     const committed = records > 0 ? records + PROBES : 0;
     for (const [role, replica] of this.#replicas.entries()) {
       if (members.includes(role)) {
@@ -460,6 +530,9 @@ class Forecast {
         const tail = role === leader && ending.moment === 'tail' && followersExit !== 'pause' ? unanswered : 0;
         const fetchedAt = standingOf(replica) === 'behind' ? this.#committed : undefined;
         const caughtUpAt = replica.missed > 0 ? fetchedAt : replica.caughtUpAt;
+        const kind = records > 0 ? logLossOf(replica) : undefined;
+        const earlier = isOpen ? undefined : replica.logLoss;
+        const hasRestarted = replica.exit === 'kill' || replica.exit === 'stop' || earlier?.hasRestarted === true;
         this.#replicas[role] = {
           exit,
           roundsAway: 0,
@@ -472,6 +545,9 @@ class Forecast {
           hasHandedOver: false,
           hasLed: role === leader,
           hasOldRequests: exit === 'pause' && frozenSends > 0,
+          isTailPrivate: followersExit === 'kill' && areOthersDead,
+          hasMissedElection: false,
+          logLoss: kind ? { kind, hasRestarted: false } : earlier && { ...earlier, hasRestarted },
         };
         continue;
       }
@@ -484,6 +560,7 @@ class Forecast {
       replica.hasOldRequests ||= replica.exit === 'pause' && frozenSends > 0;
       replica.isRival = records === 0 && adoptsTail && replica.roundsAway === 0 && this.#wasIdle;
       replica.isRival &&= replica.tail > 0;
+      replica.hasMissedElection ||= hasElection;
       replica.missed += committed;
       replica.roundsAway++;
       replica.waits += waitsOf(round);
@@ -537,6 +614,36 @@ function bringsAbout(wanted: readonly string[], aim: Aim, before: Forecast, seed
 }
 
 /**
+ * Searches for the rounds of these steps. Each step takes `roundsMax` rounds at most, and its last round must end in a way that the next
+ * step can build on. So a step is drawn anew if no rounds are found for the next.
+ */
+function roundsFor(
+  [step, ...later]: readonly (readonly string[])[],
+  aim: Aim,
+  before: Forecast,
+  random: Prng,
+  roundsMax = SEQUEL_DRAWS.length,
+): Round[] | undefined {
+  if (step === undefined) return [];
+  for (let draws = 0; draws < SEQUEL_DRAWS[roundsMax - 1]!; draws++) {
+    const forecast = before.copy();
+    const rounds: Round[] = [];
+    let situations: string[] = [];
+    // The number of rounds grows with the draws, so that short sequels come first.
+    while (rounds.length === 0 || SEQUEL_DRAWS[rounds.length - 1]! <= draws) {
+      const round = forecast.draw(aim, random);
+      situations = forecast.sequelsOf(round);
+      forecast.apply(round);
+      rounds.push(round);
+    }
+    const rest =
+      step.every((name) => situations.includes(name)) && roundsFor(later, aim, forecast, random, LATER_STEP_ROUNDS_MAX);
+    if (rest) return [...rounds, ...rest];
+  }
+  return undefined;
+}
+
+/**
  * Searches for a schedule with a high score. It improves a random schedule by redrawing a few neighboring rounds at a time, appends rounds
  * for the needed situations that are still missing, and improves the result again.
  */
@@ -573,5 +680,10 @@ export function generateSchedule(name: AimName, nodes: number, seed: number): Sc
     }
   }
   climb();
-  return best;
+  const forecast = new Forecast(nodes);
+  for (const round of best.rounds) forecast.apply(round);
+  const { sequel = [] } = aim;
+  const more = roundsFor(sequel, aim, forecast, random);
+  if (more === undefined) return best;
+  return { rounds: [...best.rounds, ...more], situations: [...best.situations, ...sequel.flat()] };
 }

@@ -8,7 +8,9 @@ test.for(Object.keys(AIMS))('every schedule of %s has what it needs, and a major
   for (let seed = 1; seed <= sized(3, 100); seed++) {
     const nodes = [3, 4, 5][seed % 3];
     const { rounds, situations } = generateSchedule(aim, nodes, seed);
-    expect(situations, `seed ${seed}`).toEqual(expect.arrayContaining(AIMS[aim].needs));
+    expect(situations, `seed ${seed}`).toEqual(
+      expect.arrayContaining([...AIMS[aim].needs, ...(AIMS[aim].sequel ?? []).flat()]),
+    );
     for (const { members, leader } of rounds) {
       expect(2 * new Set(members).size).toBeGreaterThan(nodes);
       expect(members).toContain(leader);

@@ -57,4 +57,6 @@ export const REPLICATION_BUGS = {
   'counts-stale-votes': 'A candidate counts votes that it was granted in an earlier term.',
   'takes-stale-answer': 'A follower reuses request ids, and takes the answer of a deposed leader for a newer send.',
   'resends-forward': 'A follower forwards a send again after 700 ms without an answer, and the leader appends both.',
+  'replicates-cut-tail': 'A leader caches its own entries, and sends them in a later term though they were replaced.',
+  'votes-blind-after-snapshot': 'A node that has caught up as from a snapshot finds no last term, and grants any vote.',
 };

@@ -10,6 +10,7 @@ const checksum = (text) => crc32(text).toString(16).padStart(8, '0');
 const HEARTBEAT_MS = 80;
 const ELECTION_MS = 800;
 const RESEND_MS = 700;
+const BATCH_ENTRIES = 500;
 const majority = (nodes.length >> 1) + 1;
 const peers = nodes.filter(({ id }) => id !== me.id);
 
@@ -25,6 +26,10 @@ const unsynced = [];
 let [isDirty, isSyncing] = [false, false];
 /** The highest index that an fsync has ever covered. A correct node cannot use it, since entries can be replaced. */
 let highestSynced = 0;
+/** The entries that this process has proposed, by index. A correct node cannot use them, for the same reason. */
+const ownEntries = new Map();
+/** Whether this process has received a full batch, which stands for a snapshot that replaces its log. */
+let hasSnapshot = false;
 
 /** Replaces a small file beside the log. The new value is durable only after an fsync of the directory. */
 function save(name, value) {
@@ -146,6 +151,7 @@ function campaign() {
 function propose(value, reply) {
   const index = log.length;
   store(index, { term, value });
+  if (bug === 'replicates-cut-tail') ownEntries.set(index, log[index]);
   if (reply) proposed.set(index, reply);
   if (bug === 'acks-after-timeout') setTimeout(() => leader === me.id && commitTo(index), 1500);
   for (const peer of peers) if (peer.next === index) replicate(peer);
@@ -156,7 +162,9 @@ function propose(value, reply) {
 }
 
 function replicate(peer) {
-  const entries = log.slice(peer.next, peer.next + 500);
+  const entries = log
+    .slice(peer.next, peer.next + BATCH_ENTRIES)
+    .map((entry, i) => ownEntries.get(peer.next + i) ?? entry);
   send(peer, 'append', { index: peer.next, previous: log[peer.next - 1].term, entries, commit, probe: peer.probe });
   peer.next += entries.length;
 }
@@ -177,7 +185,8 @@ function commitTo(index) {
 
 const handlers = {
   elect(peer, { length, lastTerm }) {
-    const lead = (bug === 'elects-longest-log' ? 0 : lastTerm - log.at(-1).term) || length - log.length;
+    const ownTerm = bug === 'votes-blind-after-snapshot' && hasSnapshot ? 0 : log.at(-1).term;
+    const lead = (bug === 'elects-longest-log' ? 0 : lastTerm - ownTerm) || length - log.length;
     if ((lead < 0 && bug !== 'elects-stale-node') || vote !== 0) return;
     vote = peer.id;
     storeVote();
@@ -202,6 +211,7 @@ const handlers = {
       return send(peer, 'refused', { next, probe });
     }
     for (const [i, entry] of entries.entries()) if (!has(index + i, entry.term)) store(index + i, entry);
+    hasSnapshot ||= entries.length === BATCH_ENTRIES;
     if (bug === 'catch-up-not-synced' && entries.length > 100) isDirty = false;
     const match = index + entries.length - 1;
     if (bug === 'commit-saved-before-entries' && Math.min(committed, match) > commit) {
