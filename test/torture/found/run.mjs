@@ -1,11 +1,11 @@
-// Reproduces the losses that the torture tool has found in stores without the tool, by SIGKILL and a limit on the size of files, which
-// stands in for a full disk. It installs each store in a temporary folder, and fails unless each loss occurs.
+// Reproduces the losses and the stall that the torture tool has found in other systems without the tool, by SIGKILL, a partition in memory,
+// or a limit on the size of files, which stands in for a full disk. It installs each store in a temporary folder, and fails unless each loss occurs.
 //
 //   node test/torture/found/run.mjs [NAME…]
 import assert from 'node:assert/strict';
 import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { cpSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -15,6 +15,8 @@ import { setTimeout as delay } from 'node:timers/promises';
 const RECORDS = 100;
 const POLL_MS = 50;
 const POLLS_MAX = 200;
+/** MVStore's default retention time is 45 s. Without this wait, nothing is lost. */
+const H2_RETENTION_MS = 50_000;
 const VALUE = 'x'.repeat(1000);
 
 const run = (program, ...words) => execFileSync(program, words, { encoding: 'utf8', stdio: 'pipe' });
@@ -25,6 +27,9 @@ function install(spec) {
   run('npm', 'install', '--prefix=.', '--ignore-scripts', spec);
   return createRequire(`${process.cwd()}/`);
 }
+
+/** Copies a folder of sources into the current one. */
+const copySources = (name) => cpSync(`${import.meta.dirname}/${name}`, '.', { recursive: true });
 
 /** Runs a function in a process of its own, where it sees nothing of this file. */
 function inChild(action, ...prefix) {
@@ -119,6 +124,39 @@ const LOSSES = {
     assert.deepEqual(values, [undefined, 'saved']);
     await assert.rejects(new JsonlDB('data').open(), /Invalid data in line 3/);
     return 'after a torn update the file does not open, and with ignoreReadErrors the key has lost its saved value';
+  },
+
+  // A batch whose write to the journal fails does not poison the database, so later writes go behind its fragment.
+  async fjall() {
+    copySources('fjall');
+    run('cargo', 'build');
+    assert.equal(run('target/debug/witness', 'write').trim(), 'the batch fails; the later write is acknowledged');
+    assert.equal(run('target/debug/witness', 'read').trim(), 'the later write is lost');
+    return 'a write that was acknowledged after a failed batch is lost';
+  },
+
+  async h2() {
+    copySources('h2');
+    run('mvn', '-q', '-B', 'dependency:copy', '-Dartifact=com.h2database:h2:2.5.252', '-DoutputDirectory=.');
+    const step = (name) => run('java', '-cp', 'h2-2.5.252.jar', 'Witness.java', name).trim();
+    step('fill');
+    await delay(H2_RETENTION_MS);
+    step('write');
+    assert.equal(step('read'), '0 of 3');
+    return 'all 3 commits that were synced between two kills are lost';
+  },
+
+  // The tail of 5 records is the control: it is shorter than TrailingLogs.
+  async 'hashicorp-raft'() {
+    copySources('hashicorp-raft');
+    run('go', 'mod', 'init', 'witness');
+    run('go', 'get', 'github.com/hashicorp/raft@v1.7.2');
+    run('go', 'build', '-mod=mod', '-o', 'witness', '.');
+    const lagAfter = (tail) => Number(run('./witness', `${tail}`));
+    assert.equal(lagAfter(5), 0);
+    const lag = lagAfter(60);
+    assert(lag > 0);
+    return `30 s after the partition has ended, the deposed leader still lacks ${lag} entries`;
   },
 
   // The structured adapter rewrites each collection's file in place, and loads a shortened one without an error.
