@@ -6,12 +6,13 @@ import { printable, printableLines } from '../src/input/terminal-text.js';
 import { listOf, MAX_SEED, newSeed, number, oneOf, positiveTimeOf, someOf } from './flags.js';
 import { about, exitCodeOf } from './outcome/exit.js';
 import { headline } from './outcome/outcome.js';
-import { replayImage } from './states/kept-image.js';
+import { replayImage } from './states/replay.js';
 import { aboutFault, TARGET_FAULTS } from './target/faults.js';
 import type { TargetOptions } from './target/options.js';
 import { planTarget } from './target/plan.js';
-import { filedText, targetExitCode } from './target/report.js';
+import { filedText } from './target/report.js';
 import { runTarget } from './target/run.js';
+import { verdictOf } from './target/verdict.js';
 
 export interface TargetFlags extends Omit<TargetOptions, 'outageMs' | 'patienceMs'> {
   readonly target?: string;
@@ -83,13 +84,18 @@ export async function runTargetCommand(file: string, flags: TargetFlags): Promis
   }
   const status = new ProgressLine(process.stderr, 30_000);
   const show = (text: string): void => status.show(printable(text));
+  // The rest of a run may take many minutes.
+  const announce = (text: string): void => {
+    status.end();
+    process.stderr.write(`${printableLines(text)}\n`);
+  };
   const endMs = performance.now() + budget;
   for (let run = 0; run < repeat || performance.now() < endMs; run++) {
     const next = (seed + Math.floor(run / repeat)) % (MAX_SEED + 1);
-    const report = await runTarget(plan, next, show).finally(() => status.end());
+    const report = await runTarget(plan, next, show, announce).finally(() => status.end());
     process.stdout.write(`${json ? JSON.stringify({ ...about(), ...report }) : filedText(report, plan.out)}\n`);
-    if (targetExitCode(report) === 0) continue;
-    process.exitCode = targetExitCode(report);
+    if (verdictOf(report).exitCode === 0) continue;
+    process.exitCode = verdictOf(report).exitCode;
     // After an inconclusive run, another may still find a broken promise.
     if (report.failure !== undefined) return;
   }

@@ -5,8 +5,9 @@ import { MAX_SEED, newSeed } from './flags.js';
 import { TARGET_FAULTS } from './target/faults.js';
 import type { TargetOptions, TargetReport } from './target/options.js';
 import { planTarget } from './target/plan.js';
-import { targetExitCode, targetText } from './target/report.js';
+import { targetText } from './target/report.js';
 import { runTarget } from './target/run.js';
+import { verdictOf } from './target/verdict.js';
 
 const RULES: Readonly<Record<keyof TargetOptions, Rule>> = {
   setting: STRING,
@@ -48,6 +49,6 @@ export async function tortureTarget(module: string | URL, options: TargetOptions
   if (typeof file !== 'string') throw invalid('target module', module, 'a path or a file URL');
   checkFields('options', options, RULES);
   const report = await runTarget(await planTarget(file, options), options.seed ?? newSeed(), () => {});
-  if (targetExitCode(report) !== 0) throw Object.assign(new Error(targetText(report)), { report });
+  if (verdictOf(report).exitCode !== 0) throw Object.assign(new Error(targetText(report)), { report });
   return report;
 }

@@ -52,11 +52,10 @@ const POLL_MS = 10;
 const MOUNT_POINT = 'powered-disk';
 const BOOT_ID = '/proc/sys/kernel/random/boot_id';
 /**
- * Bind-mounts the boot id, unmounts other machines' disks, and execs the program. A disk that is still held elsewhere would be
- * remounted in its shut-down state. $1 is this machine's mount point.
+ * Unmounts the disks of other machines in a new mount namespace, and execs the program. A disk that is still held elsewhere would be
+ * remounted in its shut-down state. $1 is the mount point that stays.
  */
-const RUN_ON_MACHINE = `
-mount --bind "$0" ${BOOT_ID} || exit
+const RELEASE_OTHERS = `
 own=$1
 shift
 mounts=$(cat /proc/mounts)
@@ -67,6 +66,8 @@ $mounts
 END
 exec "$@"
 `;
+/** Bind-mounts the boot id first. */
+const RUN_ON_MACHINE = `mount --bind "$0" ${BOOT_ID} || exit${RELEASE_OTHERS}`;
 /**
  * Reads a line of process ids, kills them, and shuts the file systems down within microseconds, so that an fsync in flight does not
  * complete. After SIGKILL no thread returns from the kernel, so none can see its disk fail and still acknowledge. SIGSTOP alone would
@@ -104,6 +105,11 @@ with contextlib.ExitStack() as at_end:
       with contextlib.suppress(ProcessLookupError): os.kill(int(pid), number)
   for disk in disks: fcntl.ioctl(disk, 0x8004587d, struct.pack("I", 2))
 `;
+
+/** Wraps a command to run in a mount namespace of its own, whose disks no other program sees. The process id is the program's own. */
+export function inOwnMounts(program: string, args: readonly string[]): [program: string, args: string[]] {
+  return ['unshare', ['--mount', 'sh', '-c', RELEASE_OTHERS, 'sh', '', program, ...args]];
+}
 
 /** A process, or several, that lose power together with their disk. */
 export interface PoweredMachine {

@@ -4,7 +4,7 @@
  *
  * The check then goes on writing, and promises those writes too: a recovery that appends behind a torn record loses them at the next crash.
  */
-import { identifiedValue, identityOf, largestFrom } from '../identified-value.js';
+import { identityOf, isDamaged, largestFrom, LOAD_VERSION, valueFor } from '../identified-value.js';
 import { KEYS, type Open, roundsOf, type Write } from './key-value.js';
 import type { KeyValueStore } from './store-target.js';
 
@@ -28,12 +28,16 @@ export interface KeyValueHistory {
   readonly owed: readonly KeyValuePromise[];
   /** False if each key may have a prefix of its own. */
   readonly isOrdered: boolean;
+  /** As the workload had them. */
+  readonly version?: number;
+  readonly largeBytes?: number | undefined;
 }
 
 /** A small value, one of several pages, and a small one behind it. */
-const PROBES = new Map(
-  [2, largestFrom(0), 3].map((variant, i) => [`probe${i}`, identifiedValue(`probe${i}`, variant)]),
-);
+export const PROBES: readonly Probe[] = [2, largestFrom(0), 3].map((variant, i) => [
+  `probe${i}`,
+  `probe${i}-${variant}`,
+]);
 
 /** The store opens, but has the wrong content. */
 export class WrongContent extends Error {}
@@ -48,21 +52,22 @@ export async function checkKeys(
   promise: (probe: Probe) => void,
   onStep: (failure: string) => void = () => {},
 ): Promise<void> {
+  const { version = LOAD_VERSION } = history;
   onStep('does not open after its restart');
   let store = await open();
   onStep('opens after its restart, but a read fails');
-  const found = await contentOf(store, KEYS);
+  const found = await contentOf(store, KEYS, version);
   const prefixes = prefixesOf(store, history);
   for (const keys of history.isOrdered ? [KEYS] : KEYS.map((key) => [key])) expectPrefix(keys, found, prefixes);
   const probes = new Map(history.owed.filter((one) => typeof one === 'object'));
-  await expectContent(store, probes, 'a write after the first recovery was acknowledged and is lost:');
+  await expectContent(store, probes, version, 'a write after the first recovery was acknowledged and is lost:');
 
   const expected = new Map(KEYS.map((key) => [key, found.get(key)]));
   onStep('opens after its restart with the right content, but a new write fails');
-  for (const [key, value] of PROBES) {
-    await store.put(key, `${value}`);
-    promise([key, identityOf(value)]);
-    expected.set(key, identityOf(value));
+  for (const [key, identity] of PROBES) {
+    await store.put(key, `${valueFor(identity, version)}`);
+    promise([key, identity]);
+    expected.set(key, identity);
   }
   if (!store.close) return;
   onStep('works after its restart, but does not close');
@@ -70,14 +75,19 @@ export async function checkKeys(
   onStep('works after its restart and closes, but does not open again');
   store = await open();
   onStep('works after its restart, but a read fails once it has been closed and opened again');
-  await expectContent(store, expected, 'after the recovery, new writes and a clean restart,');
+  await expectContent(store, expected, version, 'after the recovery, new writes and a clean restart,');
   onStep('works after its restart, but does not close a second time');
   await store.close!();
 }
 
-async function expectContent(store: KeyValueStore, expected: Content, headline: string): Promise<void> {
+async function expectContent(
+  store: KeyValueStore,
+  expected: Content,
+  version: number,
+  headline: string,
+): Promise<void> {
   const keys = [...expected.keys()];
-  const wrong = differences(keys, await contentOf(store, keys), expected);
+  const wrong = differences(keys, await contentOf(store, keys, version), expected);
   if (wrong) throw new WrongContent(`${headline} ${wrong}`);
 }
 
@@ -95,7 +105,7 @@ function expectPrefix(keys: readonly string[], found: Content, prefixes: readonl
 }
 
 /** The numbers of the finished writes, negative for those that threw. */
-function outcomesOf(promises: readonly KeyValuePromise[]): number[] {
+export function outcomesOf(promises: readonly KeyValuePromise[]): number[] {
   const [, ...outcomes] = promises.filter((one) => typeof one !== 'object');
   return outcomes.map((one, i) => (typeof one === 'number' ? one : (one ? 1 : -1) * (i + 1)));
 }
@@ -103,7 +113,7 @@ function outcomesOf(promises: readonly KeyValuePromise[]): number[] {
 const subsetsOf = (writes: readonly Write[]): Write[][] =>
   Array.from({ length: 2 ** writes.length }, (_, bits) => writes.filter((_, i) => bits & (1 << i)));
 
-function prefixesOf(store: KeyValueStore, { made, owed }: KeyValueHistory): Prefix[] {
+function prefixesOf(store: KeyValueStore, { made, owed, largeBytes }: KeyValueHistory): Prefix[] {
   const outcomes = outcomesOf(made);
   const due = outcomesOf(owed)
     .filter((number) => number > 0)
@@ -112,14 +122,14 @@ function prefixesOf(store: KeyValueStore, { made, owed }: KeyValueHistory): Pref
   const prefixes: Prefix[] = [];
   let starts: Content[] = [new Map()];
   // The round after the last outcome may have been running at the crash.
-  for (const round of roundsOf(seed, store, outcomes.length + 1)) {
+  const writes = outcomes.length + 1;
+  for (const round of roundsOf(seed, store, { writes, largeBytes })) {
     const first = round[0]!.number;
+    if (first > writes) break;
     const ends: Content[] = [];
     for (const subset of subsetsOf(round)) {
       const numbers = subset.map(({ number }) => number);
-      const entries = subset
-        .flatMap(({ changes }) => changes)
-        .map((one) => [one.key, one.type === 'put' ? one.value.slice(0, one.value.indexOf(' ')) : undefined] as const);
+      const entries = subset.flatMap(({ changes }) => changes).map(({ key, identity }) => [key, identity] as const);
       const contents = starts.map((content) => new Map([...content, ...entries]));
       const lacks = due.find((number) => number >= first && !numbers.includes(number));
       prefixes.push(...contents.map((content) => ({ content, lacks, lastNumber: numbers.at(-1) ?? first - 1 })));
@@ -130,12 +140,15 @@ function prefixesOf(store: KeyValueStore, { made, owed }: KeyValueHistory): Pref
   return prefixes;
 }
 
-async function contentOf(store: KeyValueStore, keys: readonly string[]): Promise<Content> {
+async function contentOf(store: KeyValueStore, keys: readonly string[], version: number): Promise<Content> {
   const content = new Map<string, string>();
   for (const key of keys) {
     const value = await store.get(key);
     if (value === undefined || value === null) continue;
-    content.set(key, identityOf(value instanceof Uint8Array ? Buffer.from(value) : Buffer.from(String(value))));
+    content.set(
+      key,
+      identityOf(value instanceof Uint8Array ? Buffer.from(value) : Buffer.from(String(value)), version),
+    );
   }
   return content;
 }
@@ -146,7 +159,7 @@ function differences(keys: readonly string[], found: Content, expected: Content)
     if (identity === undefined) return 'no value';
     if (identity.startsWith(`${key}@`))
       return `the value of write ${Number.parseInt(identity.slice(key.length + 1), 10)}`;
-    return identity.includes(' ') ? 'a damaged value' : `the value ${identity}`;
+    return isDamaged(identity) ? 'a damaged value' : `the value ${identity}`;
   };
   const [key, ...more] = keys.filter((key) => found.get(key) !== expected.get(key));
   if (key === undefined) return '';

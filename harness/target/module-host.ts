@@ -6,7 +6,7 @@ import { randomBytes } from 'node:crypto';
 import { createHistogram } from 'node:perf_hooks';
 import { pathToFileURL } from 'node:url';
 import { inspect } from 'node:util';
-import { identifiedValue, identityOf } from '../identified-value.js';
+import { identifiedValue, identityOf, LOAD_VERSION } from '../identified-value.js';
 import { signalFamily } from '../process-family.js';
 import {
   type AnyClient,
@@ -54,6 +54,7 @@ const clients = new Map<number, Promise<AnyClient>>();
 const deliveries = new Map<number, Map<number, TargetDelivery>>();
 const marks: number[] = [];
 let tags = 0;
+let loadVersion = LOAD_VERSION;
 let target: Target | QueueTarget;
 
 const connect = async (context: TargetContext): Promise<AnyClient> =>
@@ -62,7 +63,8 @@ const connect = async (context: TargetContext): Promise<AnyClient> =>
 const calls = {
   async ping(): Promise<void> {},
 
-  async import(): Promise<ReturnType<typeof checkTarget>> {
+  async import(version: number = LOAD_VERSION): Promise<ReturnType<typeof checkTarget>> {
+    loadVersion = version;
     target = (await import(url)).default;
     return checkTarget(target);
   },
@@ -90,7 +92,7 @@ const calls = {
 
   async send(client: number, producer: string, sequence: number): Promise<number | undefined> {
     const connected = await clients.get(client)!;
-    const offset = await connected.send(identifiedValue(producer, sequence).toString());
+    const offset = await connected.send(identifiedValue(producer, sequence, loadVersion).toString());
     return isQueue(connected) ? undefined : checkOffset(offset);
   },
 
@@ -99,7 +101,7 @@ const calls = {
       deliveries.get(client)?.set(++tags, delivery);
       return {
         tag: tags,
-        identity: identityOf(Buffer.from(delivery.value)),
+        identity: identityOf(Buffer.from(delivery.value), loadVersion),
         redelivered: delivery.redelivered ?? undefined,
       };
     });
@@ -114,7 +116,7 @@ const calls = {
 
   async read(client: number, from: number): Promise<[offset: number, identity: string][]> {
     const records = checkRecords(await (await clients.get(client)!).read(from));
-    return records.map(({ offset, value }) => [offset, identityOf(Buffer.from(value))]);
+    return records.map(({ offset, value }) => [offset, identityOf(Buffer.from(value), loadVersion)]);
   },
 
   /** Closes a client, even one whose `connect` resolves after the caller has given up. */

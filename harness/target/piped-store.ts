@@ -23,6 +23,9 @@ interface Reply {
 
 const OPTIONAL_METHODS: readonly unknown[] = ['del', 'batch'];
 
+/** The program has exited or left the protocol, as opposed to answering a request with an error. */
+export class ProgramFailed extends Error {}
+
 function parsed(line: string): unknown {
   try {
     return JSON.parse(line);
@@ -31,8 +34,11 @@ function parsed(line: string): unknown {
   }
 }
 
-export async function openPiped([program, ...args]: readonly string[]): Promise<KeyValueStore> {
-  const child = spawn(program!, args, { stdio: ['pipe', 'pipe', 'inherit'] });
+/** @param ignoresSizeLimit whether the program ignores SIGXFSZ, which a shortened write sends and a full disk does not. `spawn` resets it */
+export async function openPiped(command: readonly string[], ignoresSizeLimit = false): Promise<KeyValueStore> {
+  const [program] = command;
+  const [first, ...args] = ignoresSizeLimit ? ['sh', '-c', 'trap "" XFSZ; exec "$@"', 'sh', ...command] : command;
+  const child = spawn(first!, args, { stdio: ['pipe', 'pipe', 'inherit'] });
   // A workload that ends without `close` must not look like one that called it.
   const kill = (): void => void child.kill('SIGKILL');
   process.on('exit', kill);
@@ -41,11 +47,11 @@ export async function openPiped([program, ...args]: readonly string[]): Promise<
   child.stdin.on('error', () => {});
   await once(child, 'spawn');
   const exit = once(child, 'exit').then(
-    ([code, signal]) => new Error(`${program} exited (${signal ?? `code ${code}`})`),
+    ([code, signal]) => new ProgramFailed(`${program} exited (${signal ?? `code ${code}`})`),
   );
   const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
   const unexpected = (line: string, what: string): Error =>
-    new Error(`${program} printed ${shown(line)}; expected ${what}. Other output belongs on standard error`);
+    new ProgramFailed(`${program} printed ${shown(line)}; expected ${what}. Other output belongs on standard error`);
 
   const greeting = await lines.next();
   if (greeting.done) throw await exit;

@@ -7,6 +7,7 @@ import { VarveError } from '../../src/errors/errors.js';
 import type { Cleanup } from '../cleanup.js';
 import { PacketNetwork } from '../cluster/packet-network.js';
 import { inTime } from '../failure.js';
+import { LOAD_VERSION } from '../identified-value.js';
 import { loopDevices, type PoweredDisks } from '../power/power-supply.js';
 import { type PoweredDisk, stallAndCutPower } from '../power/powered-disk.js';
 import { marked, newMark, signalFamily } from '../process-family.js';
@@ -29,6 +30,8 @@ export interface TargetClusterOptions extends Pick<NodesPlace, 'data' | 'ports'>
   readonly cleanup: Cleanup;
   /** The time limit of each start and recovery. */
   readonly patienceMs: number;
+  /** Default: `LOAD_VERSION`. */
+  readonly loadVersion?: number;
   /** Each node gets a disk that can lose power. Needs root. */
   readonly hasDisks?: boolean;
   /** Each node gets a network namespace. Needs root. */
@@ -46,6 +49,8 @@ export class TargetCluster {
   readonly network: PacketNetwork | undefined;
   readonly promises: TargetPromises;
   readonly patienceMs: number;
+  /** The longest time after which `until` has seen what it waited for. */
+  longestWaitMs = 0;
   readonly #options: TargetClusterOptions;
   readonly #servers: ServerProcess[] = [];
   readonly #power: PoweredDisks<PoweredDisk>;
@@ -77,9 +82,9 @@ export class TargetCluster {
 
   /** Prepares the target's nodes, but does not start them. @throws VarveError INVALID_CONFIG */
   static async create(options: TargetClusterOptions): Promise<TargetCluster> {
-    const { file, folder, cleanup, patienceMs, hasDisks, hasNetwork } = options;
+    const { file, folder, cleanup, patienceMs, hasDisks, hasNetwork, loadVersion = LOAD_VERSION } = options;
     const module = new TargetModule(file, folder, cleanup);
-    const target = await module.setUp(module.call(patienceMs, 'import'));
+    const target = await module.setUp(module.call(patienceMs, 'import', loadVersion));
     if (target.store) throw module.mistake('it describes a store, which only varve torture takes');
     const power = await loopDevices(folder, hasDisks ? target.nodes : 0, cleanup);
     // The network only labels its places with these ports; placeNodes chooses the real ones.
@@ -209,5 +214,6 @@ export class TargetCluster {
       if (waitedMs > CALL_MS / 2) onWait?.(`waiting for ${what()}`);
       await this.module.failure.or(delay(POLL_MS));
     }
+    this.longestWaitMs = Math.max(this.longestWaitMs, performance.now() - beganMs);
   }
 }

@@ -210,7 +210,7 @@ export class TargetLoad {
     }
     // The producers rest, since a server that they saturate could not answer a read in time.
     await this.idle();
-    await this.#readAll();
+    await this.readAll();
     this.resume();
   }
 
@@ -228,13 +228,13 @@ export class TargetLoad {
       await this.stop();
     } else {
       await this.stop();
-      await this.#readAll((read) => this.#observer.read?.(read));
+      await this.readAll((read) => this.#observer.read?.(read));
     }
     return this.losses.lost.length;
   }
 
   /** Reads each node's whole log. It may lag, so reading continues up to every producer's last acknowledged record. */
-  async #readAll(onRead?: (read: Read) => void): Promise<void> {
+  async readAll(onRead?: (read: Read) => void): Promise<void> {
     const begin = performance.now();
     const isEnough = (values: ReadonlySet<string>, { from, next }: Read): boolean =>
       next === from && [...this.#last.values()].every(({ value }) => values.has(value));

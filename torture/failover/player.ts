@@ -4,10 +4,12 @@
  */
 import assert from 'node:assert/strict';
 import { setTimeout as delay } from 'node:timers/promises';
+import { lastLines } from '../../harness/server-process.js';
 import { hasAnyRecord, isListening } from '../../harness/target/proofs.js';
 import type { TargetCluster } from '../../harness/target/target-cluster.js';
 import type { TargetLoad } from '../../harness/target/target-load.js';
 import { VarveError } from '../../src/errors/errors.js';
+import { quoted } from '../outcome/outcome.js';
 import type { Exit, Round } from './schedule.js';
 
 /** How long a node runs alone, unless --outage says otherwise. */
@@ -34,6 +36,7 @@ const CATCH_UP_MS_MAX = 20_000;
 const BATCH_RECORDS = 100;
 /** The time limit for writing a round's records. A slow broker gets fewer records than the round asks for. */
 const WRITE_MS_MAX = 10_000;
+const LOG_LINES = 6;
 
 /** What a node has to do between its return and the next acknowledgement. */
 export type Phase = 'recovery' | 'catch-up' | 'truncation';
@@ -82,6 +85,12 @@ export interface Played {
 export const named = (ids: readonly number[]): string =>
   `node${ids.length > 1 ? 's' : ''} ${ids.toSorted().join(', ')}`;
 const counted = (records: number): string => `${records} record${records === 1 ? '' : 's'}`;
+
+/** The end of each node's log, which is where a node that makes no progress says why. */
+export function lastLogLines(target: TargetCluster): string {
+  const linesOf = (id: number): string[] => lastLines(target.node(id).lastWords().split('\n'), LOG_LINES);
+  return target.nodeIds.flatMap((id) => [`log of node ${id}`, ...quoted(linesOf(id).join('\n'))]).join('\n');
+}
 
 /** Waits until the nodes accept connections. Some brokers do so only once they have a leader, so the wait may end without that. */
 export async function untilListening(target: TargetCluster, ids: readonly number[], limitMs: number): Promise<void> {
@@ -157,7 +166,8 @@ export class Player implements Played {
     if (this.#controls.hasFailed === undefined) return false;
     if (rereads && !isHurried && !this.#load.isQueue) {
       this.#note(`read the records again through ${named(ids)}`);
-      await this.#within(this.#aloneMs, this.#load.reread(ids));
+      if (!(await this.#within(this.#aloneMs, this.#load.reread(ids))))
+        this.notTried.add('some second readings in a failover: a node took too long to answer');
     }
     // The history is not checked during a pause or partition. Such a fault may permit a loss, but is recorded only when it ends.
     return this.#paused.size + this.#heals.size === 0 && this.#controls.hasFailed();
@@ -305,7 +315,7 @@ export class Player implements Played {
     } catch (error) {
       const isBare = ids.length < this.#target.nodeIds.length;
       if (!isBare || !(error instanceof VarveError) || error.code !== 'TIMEOUT') throw error;
-      this.whyNoMajority = error.message;
+      this.whyNoMajority = `${error.message}\n${lastLogLines(this.#target)}`;
       this.notTried.add('the rest of a failover, after a majority did not work without the other nodes');
       return false;
     }
@@ -405,10 +415,12 @@ export class Player implements Played {
     return this.#target.module.failure.or(delay(this.#aloneMs));
   }
 
-  async #within(limitMs: number, work: Promise<unknown>): Promise<void> {
+  /** @returns whether the work has finished in time */
+  async #within(limitMs: number, work: Promise<unknown>): Promise<boolean> {
     const timer = new AbortController();
-    await Promise.race([work, delay(limitMs, undefined, { signal: timer.signal })]);
+    const isDone = await Promise.race([work.then(() => true), delay(limitMs, false, { signal: timer.signal })]);
     timer.abort();
+    return isDone;
   }
 
   #note(text: string, began = performance.now()): void {

@@ -7,10 +7,13 @@ export class Findings {
   readonly all: TargetFinding[] = [];
   readonly #accept: readonly string[];
   readonly #keepGoing: boolean;
+  readonly #onFound: (finding: TargetFinding) => void;
   /** The names that an earlier release gave to findings, by their names today. */
   readonly #aliases = new Map<string, Set<string>>();
 
-  constructor(accept: readonly string[], keepGoing: boolean) {
+  /** @param onFound gets each new finding that is not accepted */
+  constructor(accept: readonly string[], keepGoing: boolean, onFound: (finding: TargetFinding) => void = () => {}) {
+    this.#onFound = onFound;
     this.#accept = accept;
     this.#keepGoing = keepGoing;
   }
@@ -34,7 +37,10 @@ export class Findings {
   /** Keeps the first finding of each name. A failure of the tool cannot be accepted. */
   add(name: string, { kind, message }: Failure): void {
     const isAccepted = kind !== 'tool' && this.accepts(name);
-    if (!this.has(name)) this.all.push({ name, kind, message, isAccepted });
+    if (this.has(name)) return;
+    const finding = { name, kind, message, isAccepted };
+    this.all.push(finding);
+    if (!isAccepted) this.#onFound(finding);
   }
 
   get endsRun(): boolean {

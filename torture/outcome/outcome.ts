@@ -8,7 +8,14 @@
 export type FailureKind = 'correctness' | 'liveness' | 'crash' | 'tool';
 
 /** A kind of fault that is injected by tracing a node's system calls. */
-export type TargetStage = 'hold-fsync' | 'fail-fsync' | 'fail-write' | 'crash-states' | 'majorities' | 'corrupt';
+export type TargetStage =
+  | 'hold-fsync'
+  | 'fail-fsync'
+  | 'fail-write'
+  | 'crash-states'
+  | 'large-values'
+  | 'majorities'
+  | 'corrupt';
 
 /** A way in which a target broke a promise. */
 export interface TargetFinding {
@@ -27,6 +34,13 @@ export class RunError extends Error {
     super(message, options);
     this.kind = kind;
   }
+}
+
+const LOG_LINE_LENGTH_MAX = 240;
+
+/** The lines of a program's output, as a report shows them. */
+export function quoted(output: string): string[] {
+  return output.split('\n').map((line) => `  | ${line.slice(0, LOG_LINE_LENGTH_MAX)}`);
 }
 
 /** The first words of a failure's report. */

@@ -11,7 +11,7 @@ import { type Image, readImage, whyNoImage, writeImage } from '../trace/data-dir
 import { rebootCommand } from '../trace/reboot.js';
 import { TracedDisk } from '../trace/traced-disk.js';
 import { type TracePlace, Tracer } from '../trace/tracer.js';
-import { Clients, type Served } from './clients.js';
+import { Clients, type Reading } from './clients.js';
 import { graceOf, Ledger, NO_DEBT, NO_GRACE } from './ledger.js';
 import { REFUSAL_MS, type Recording, type Scene, type Script, type Subject, type SubjectPlan } from './subject.js';
 import { traceFailover } from './traced-failover.js';
@@ -29,6 +29,7 @@ export class BrokerSubject implements Subject {
   readonly cluster: TargetCluster;
   /** Set once a majority has not worked without the other nodes, which no target promises. */
   whyNoMajority: string | undefined;
+  hasDamagedNodeRefused = false;
   readonly #clients: Clients;
   readonly #wrappers: Map<number, string[]>;
   readonly #roots: readonly string[];
@@ -167,12 +168,19 @@ export class BrokerSubject implements Subject {
       ];
       const all = await this.#readAll({ ...scene, debt: { ...debt, owed } }, ledger);
       const sent = [...ledger.entries.keys()];
-      const symptoms = all.map((served) => symptomOf(served, { ...debt, sent, owed }, this.plan.promises));
-      // The damaged node is read last, and a queue through any one node.
-      const isLog = all[0]![0]?.offset !== undefined;
-      const spread = symptoms.slice(0, this.plan.nodes - 1).find((symptom) => symptom?.isLoss);
-      if (scene.damaged !== undefined && isLog && spread) return { ...spread, hasSpread: true };
-      return symptoms.find(Boolean) ?? divergenceOf(all);
+      // Under a setting that may lose records without a crash of all nodes, an election may have dropped a marker.
+      const owesMarkers = graceOf(this.plan).kill < Infinity;
+      const judge = (readings: readonly Reading[]): Symptom | undefined => {
+        const symptoms = readings.map(({ served, markers }) => {
+          const own = owesMarkers ? markers.map((identity) => ({ identity, was: 'acknowledged' })) : [];
+          return symptomOf(served, { ...debt, sent, owed: [...owed, ...own] }, this.plan.promises);
+        });
+        const logs = readings.map(({ served }) => served);
+        return symptoms.find((symptom) => symptom?.isLoss) ?? symptoms.find(Boolean) ?? divergenceOf(logs);
+      };
+      // The damaged node is read last, and a queue through one intact node.
+      const spread = scene.damaged === undefined ? undefined : judge(all.slice(0, this.plan.nodes - 1));
+      return spread ? { ...spread, hasSpread: true } : judge(all);
     } catch (error) {
       if (!(error instanceof RunError)) throw error;
       return { kind: error.kind, message: error.message };
@@ -208,15 +216,16 @@ export class BrokerSubject implements Subject {
     this.cluster.start(this.cluster.nodeIds.filter((id) => !majority.includes(id)));
   }
 
-  async #readAll({ debt, damaged }: Scene, ledger: Ledger): Promise<Served[][]> {
+  async #readAll({ debt, damaged }: Scene, ledger: Ledger): Promise<Reading[]> {
     const owed = debt.owed.map(({ identity }) => identity);
     const all = await this.#clients.of(this.cluster.nodeIds.filter((id) => id !== damaged)).readAll(ledger, owed);
     // A queue is empty after one reading.
-    if (damaged === undefined || all[0]![0]?.offset === undefined) return all;
+    if (damaged === undefined || all[0]!.served[0]?.offset === undefined) return all;
     try {
       return [...all, ...(await this.#clients.of([damaged], CALL_MS).readAll(ledger, owed))];
     } catch (error) {
       if (!(error instanceof RunError)) throw error;
+      this.hasDamagedNodeRefused = true;
       return all;
     }
   }

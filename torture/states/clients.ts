@@ -3,13 +3,12 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { identifiedValue } from '../../harness/identified-value.js';
 import { CALL_MS, type TargetCluster } from '../../harness/target/target-cluster.js';
 import { VarveError } from '../../src/errors/errors.js';
-import { RunError } from '../outcome/outcome.js';
+import { quoted, RunError } from '../outcome/outcome.js';
 import { type Ledger, replyMs } from './ledger.js';
 
 /** The sends of a round. A lone one leaves the broker idle; the others are staggered, so that some arrive during a sync. */
 const ROUNDS = [1, 6, 7, 1, 8] as const;
 const STAGGER_MS = 8;
-const LOG_LINE_LENGTH_MAX = 240;
 const POLL_MS = 10;
 const RETRY_MS_MAX = 500;
 /** The time that a queue gets to deliver a missing message, as `TargetQueueClient.close` says. */
@@ -23,9 +22,11 @@ export interface Served {
   readonly offset?: number;
 }
 
-/** The lines of a program's output, as a report shows them. */
-export function quoted(output: string): string[] {
-  return output.split('\n').map((line) => `  | ${line.slice(0, LOG_LINE_LENGTH_MAX)}`);
+/** All that one node serves. */
+export interface Reading {
+  readonly served: readonly Served[];
+  /** The records that the node has acknowledged meanwhile. There are several if the reading had to be repeated. */
+  readonly markers: readonly string[];
 }
 
 export class Clients {
@@ -86,13 +87,16 @@ export class Clients {
    * Reads a log through each node, or drains a queue. A new record marks the end, and shows that the broker still accepts writes.
    * @throws RunError
    */
-  async readAll(ledger: Ledger, owed: readonly string[]): Promise<Served[][]> {
-    const all: Served[][] = [];
+  async readAll(ledger: Ledger, owed: readonly string[]): Promise<Reading[]> {
+    const all: Reading[] = [];
     for (const id of this.#nodeIds) {
       const served: Served[] = [];
+      const markers: string[] = [];
       const missing = new Set(owed);
       await this.#retry(id, async (client, reader) => {
         const marker = await this.#send(client, ledger);
+        markers.push(marker);
+        missing.add(marker);
         let hasMarker = false;
         for (let lastMs = performance.now(); served.length <= COPIES_MAX * ledger.entries.size; ) {
           const more = await this.#take(reader, (served.at(-1)?.offset ?? -1) + 1);
@@ -107,7 +111,7 @@ export class Clients {
           if (more.length === 0) await delay(POLL_MS + quietMs / 8);
         }
       });
-      all.push(served);
+      all.push({ served, markers });
       if (this.#isQueue) break;
     }
     return all;
@@ -141,6 +145,7 @@ export class Clients {
       consumer.held.push(...(await module.call(CALL_MS, 'receive', client)));
     }
     for (const { tag, identity } of consumer.held.splice(0, 2)) {
+      ledger.served(identity);
       const entry = ledger.entries.get(identity);
       if (entry === undefined) continue;
       entry.settlingMs = Math.min(entry.settlingMs, Date.now());

@@ -1,13 +1,12 @@
 /**
  * The stage `corrupt`: one file of one node is damaged, while the others keep intact copies (Ganesan et al., "Redundancy Does Not Imply
- * Fault Tolerance", FAST 2017). That node may refuse to work. A target promises nothing about damage, so a finding is a warning, unless
- * the cluster erases intact copies of its records too.
+ * Fault Tolerance", FAST 2017). That node may refuse to work. A target promises nothing about it, so what it serves can only
+ * cause a warning. The intact nodes must still serve all that is owed.
  */
 import { type DataChange, PAGE_BYTES } from '../images/disk-model.js';
 import type { Image, Inode } from '../trace/data-directory.js';
 import type { Random } from '../images/random.js';
 import type { BrokerSubject } from './broker-subject.js';
-import type { Evidence } from './kept-image.js';
 import { graceOf } from './ledger.js';
 import { shuffled } from './lists.js';
 import type { StagesRun } from './stages-run.js';
@@ -62,13 +61,23 @@ function placesIn(image: Image, identity: string, random: Random): [path: string
     : [...places, [other, random.below(Math.min(PAGE_BYTES, image.get(other)!.content.size))]];
 }
 
-function report({ trials }: StagesRun, what: string, evidence: Evidence): void {
-  if (evidence.symptom.hasSpread) trials.fail(`corrupt:loss:${what === 'lagging' ? what : 'one-node'}`, evidence);
-  else trials.warn(what, evidence);
+/** Restarts the cluster with a damaged node. @returns whether all was well @throws RunEnded */
+async function checkDamage(run: StagesRun, what: string, scene: Scene, fault: string): Promise<boolean> {
+  const subject = run.subject as BrokerSubject;
+  const symptom = await subject.check(scene);
+  run.count('damaged nodes', 1);
+  if (subject.hasDamagedNodeRefused) run.giveWay('damaged-node');
+  if (symptom === undefined) return true;
+  const evidence = { symptom, scene, story: [`fault    corrupt: ${fault}`] };
+  const name = `corrupt:${symptom.isLoss ? 'loss' : symptom.kind}:${what === 'lagging' ? what : 'one-node'}`;
+  if (symptom.hasSpread) await run.trials.fail(name, evidence);
+  else if (symptom.kind === 'correctness') run.trials.warn('damaged-node', what, evidence);
+  else await run.trials.doubt('damage-stops-others', name, evidence);
+  return false;
 }
 
 export async function corrupt(run: StagesRun, recording: Recording): Promise<void> {
-  const { random, subject, trials } = run;
+  const { random, trials } = run;
   const { endMs, ledger } = recording;
   const trial = {
     fault: 'corrupt: a restart of all nodes, before any damage',
@@ -77,15 +86,11 @@ export async function corrupt(run: StagesRun, recording: Recording): Promise<voi
   };
   const intact = sceneOf(trial);
   if ((await trials.run(trial)) !== 'passed') {
-    return void run.report.skipped.push({ fault: 'corrupt', reason: 'there is no intact image to damage' });
+    return run.giveWay('nothing-to-strike', 'there is no intact image to damage');
   }
-  const attempt = async (index: number, image: Image, what: string): Promise<boolean> => {
+  const attempt = (index: number, image: Image, what: string): Promise<boolean> => {
     const scene = { ...intact, images: intact.images.with(index, image), damaged: index + 1 };
-    const symptom = await subject.check(scene);
-    run.count('damaged nodes', 1);
-    if (symptom)
-      report(run, what, { symptom, scene, story: [`fault    corrupt: on node ${index + 1} alone, ${what}`] });
-    return symptom === undefined;
+    return checkDamage(run, what, scene, `on node ${index + 1} alone, ${what}`);
   };
   const [identity] = ledger.acknowledged[ledger.acknowledged.length >> 1]!;
   for (const damage of DAMAGES) {
@@ -106,7 +111,7 @@ export async function corrupt(run: StagesRun, recording: Recording): Promise<voi
  */
 async function damageWhileLagging(run: StagesRun, intact: Scene): Promise<void> {
   const { random, subject } = run;
-  const skip = (why: string): void => void run.report.notTried.push(`damage to one node while another lags: ${why}`);
+  const skip = (why: string): void => run.giveWay('unreached', `damage to one node while another lags: ${why}`);
   if (graceOf(subject.plan).kill > 0) return skip('the setting may lose records in a kill');
   if ((subject as BrokerSubject).whyNoMajority) return skip('a majority does not work alone');
   const majority = shuffled(
@@ -118,7 +123,11 @@ async function damageWhileLagging(run: StagesRun, intact: Scene): Promise<void> 
     scene: { ...intact, majority },
     records: LAG_RECORDS,
   });
-  const problem = recording.error?.message ?? recording.whyIncomplete;
+  const { error } = recording;
+  if (error?.kind === 'liveness') (subject as BrokerSubject).whyNoMajority = error.message;
+  else if (error) run.giveWay('majority-exits', `while a majority ran alone, ${error.message}`);
+  if (error) await run.checkLeft(recording, 'corrupt: a majority runs alone');
+  const problem = error?.message ?? recording.whyIncomplete;
   if (problem !== undefined) return skip(problem);
   const killed = sceneOf({ fault: 'corrupt', recording, state: { cutMs: recording.endMs, losses: [] }, isKill: true });
   const damaged = majority[0]!;
@@ -130,8 +139,6 @@ async function damageWhileLagging(run: StagesRun, intact: Scene): Promise<void> 
   });
   if (flips.length === 0) return skip('the records are not legible in the files');
   const scene = { ...killed, images: killed.images.with(damaged - 1, image), damaged, majority: [damaged, ...lagging] };
-  const symptom = await subject.check(scene);
-  run.count('damaged nodes', 1);
-  const fault = `corrupt: on node ${damaged}, ${flips.join(' and ')}; it starts first, with the lagging node ${lagging.join(', ')}`;
-  if (symptom) report(run, 'lagging', { symptom, scene, story: [`fault    ${fault}`] });
+  const fault = `on node ${damaged}, ${flips.join(' and ')}; it starts first, with the lagging node ${lagging.join(', ')}`;
+  await checkDamage(run, 'lagging', scene, fault);
 }

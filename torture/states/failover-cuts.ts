@@ -30,7 +30,7 @@ const FAULT = 'majorities: a power cut in a failover';
 
 /** @param holdMs for how long each sync is held, which stretches the elections and leaves unsynced data to each kill */
 export async function cutFailover(run: StagesRun, majorities: readonly number[][], holdMs: number): Promise<void> {
-  const { report, trials, random, subject } = run;
+  const { trials, random, subject } = run;
   const { rounds } = generateSchedule('majorities', subject.plan.nodes, random.below(2 ** 32));
   const recording = await run.record('majorities: a failover', {
     schedule: rounds,
@@ -38,18 +38,26 @@ export async function cutFailover(run: StagesRun, majorities: readonly number[][
     records: 0,
   });
   const { played, error, whyIncomplete, disks, ledger, readyMs, endMs } = recording;
-  report.warnings.push(...(recording.warnings ?? []));
-  const whyUseless = readyMs === Infinity ? error!.message : whyIncomplete;
-  if (whyUseless !== undefined) return void report.notTried.push(`power cuts in a failover: ${whyUseless}`);
+  if (error) run.giveWay('broken-failover', `in a traced failover, ${error.message}`);
+  if (readyMs === Infinity) return;
+  if (whyIncomplete !== undefined) {
+    // The reasons why these hide no loss rest on the restart below.
+    const unchecked = recording.slowStops![0] ?? played!.whyNoMajority;
+    if (unchecked !== undefined) run.giveWay('broken-failover', `in a traced failover, ${unchecked}`);
+    return run.giveWay('spare-trace', `power cuts in a failover: ${whyIncomplete}`);
+  }
+  for (const warning of recording.slowStops!) run.giveWay('slow-stop', warning);
+  if (played!.whyNoMajority !== undefined)
+    run.giveWay('no-majority', `a majority did not work without the other nodes: ${played!.whyNoMajority}`);
   run.count('traced failover rounds', played!.rounds.length);
-  report.notTried.push(...played!.notTried);
+  for (const what of played!.notTried) run.giveWay('weaker-failover', what);
   // First restart the nodes from their final files, without strace. If the failover ended early, this shows whether the stored data is to
   // blame.
   await trials.run({ fault: 'majorities: a failover', recording, state: { cutMs: endMs, losses: [] } });
-  if (error) report.notTried.push(`the rest of a traced failover: ${error.message}`);
   if (!disks.some(({ changes }) => changes.some((change) => change.atMs > readyMs && discardsData(change)))) {
     const records = ledger.acknowledged.length;
-    report.notTried.push(
+    run.giveWay(
+      'no-compaction',
       `a catch-up from a snapshot: no node reused any space in ${records} records; configure the broker to compact early`,
     );
   }
@@ -136,7 +144,7 @@ async function cutElections(run: StagesRun, recording: Recording): Promise<void>
   const { disks, played } = recording;
   const writes = firstWritesOf(recording);
   if (writes.length === 0)
-    return void run.report.notTried.push('a restart within an election: the records are not legible in the files');
+    return run.giveWay('unreached', 'a restart within an election: the records are not legible in the files');
   const elections = played!.rounds.flatMap(({ beganMs, ids, round }, i) => {
     const before = played!.rounds[i - 1];
     const write = writes.find(({ atMs }) => atMs > beganMs);

@@ -51,7 +51,7 @@ function writeError(run: StagesRun, first: Recording, effect: 'failed' | 'shorte
     async strike(operation, nth) {
       const { name } = operation.call;
       const injection = { calls: [name], paths: [operation.path], error: 'ENOSPC', isShort, when: `${nth}` } as const;
-      const recording = await run.record(fault, { ...SITE_LOAD, injection, idleMs });
+      const recording = await run.inject(fault, { ...SITE_LOAD, injection, idleMs });
       if (recording.readyMs === Infinity || recording.whyIncomplete !== undefined) return;
       // The trace of one file shows no sites, so a hit is known by its number among the writes to that file.
       const hits = first.disks.flatMap((disk, i) => {
@@ -90,7 +90,7 @@ async function failUnnamedWrites(run: StagesRun, first: Recording, error: SiteEr
     counted: callsLike,
     async strike(operation, nth) {
       const injection = { calls: [operation.call.name], error: 'ENOSPC', when: `${nth}` } as const;
-      const recording = await run.record(fault, { ...SITE_LOAD, injection, idleMs });
+      const recording = await run.inject(fault, { ...SITE_LOAD, injection, idleMs });
       const hits = callsLike(recording.disks[0]!, operation).filter(({ resultText }) => /INJECTED/.test(resultText));
       const isIntended = (call: SystemCall): boolean =>
         shapeOf(pathOf(call.args[0])) === shapeOf(pathOf(operation.call.args[0]));
@@ -105,6 +105,24 @@ async function failUnnamedWrites(run: StagesRun, first: Recording, error: SiteEr
   return hasHit;
 }
 
+/** A setting that acknowledges before the write can keep its promise only with space and time for another attempt. */
+function bufferingOf(run: StagesRun): { isBuffered: boolean; idleMs: number } {
+  const isBuffered = graceOf(run.subject.plan).kill > 0;
+  return { isBuffered, idleMs: (isBuffered ? 2 : 1) * run.idleMs() };
+}
+
+export async function failEachWrite(run: StagesRun, first: Recording, runsMax?: number): Promise<void> {
+  const { isBuffered, idleMs } = bufferingOf(run);
+  const errors = isBuffered
+    ? [writeError(run, first, 'failed', idleMs)]
+    : [writeError(run, first, 'failed', 0), writeError(run, first, 'shortened', 0)];
+  for (const error of errors) {
+    // A broker with a weak setting must not start anew (`writeAttempts`), and on other data its calls have other numbers.
+    if (first.isStore || idleMs === 0) await strikeEachSite(run, first, error, runsMax);
+    else sitesFor(run, first, error);
+  }
+}
+
 /** Fails the writes of each site, some of all writes, and then all from one on. The program is killed, and restarted on what it left. */
 export async function failWrites(run: StagesRun, first: Recording): Promise<void> {
   const { disks, readyMs, isStore } = first;
@@ -117,35 +135,26 @@ export async function failWrites(run: StagesRun, first: Recording): Promise<void
     disk.writes.filter(({ path }) => paths.includes(path)).map(({ call }) => call);
   const busiest = busiestCall(first, disks.map(callsOf));
   if (busiest === undefined) {
-    return void run.report.skipped.push({ fault: 'fail-write', reason: 'the target writes only through mmap' });
+    return run.giveWay('nothing-to-strike', 'the target writes only through mmap');
   }
-  // A setting that acknowledges before the write can keep its promise only with space and time for another attempt.
-  const isBuffered = graceOf(run.subject.plan).kill > 0;
-  const idleMs = (isBuffered ? 2 : 1) * run.idleMs();
-  const errors = isBuffered
-    ? [writeError(run, first, 'failed', idleMs)]
-    : [writeError(run, first, 'failed', 0), writeError(run, first, 'shortened', 0)];
-  for (const error of errors) {
-    // A broker with a weak setting must not start anew (`writeAttempts`), and on other data its calls have other numbers.
-    if (isStore || idleMs === 0) await strikeEachSite(run, first, error);
-    else sitesFor(run, first, error);
-  }
+  const { isBuffered, idleMs } = bufferingOf(run);
+  await failEachWrite(run, first);
   const { one, some, all } = FAILING_WRITES;
   for (const { which, step } of isBuffered ? [one] : idleMs > 0 ? [some] : [some, all]) {
     const fault = `fail-write: ${which} write fails with ENOSPC`;
     let recording: Recording | undefined;
     for (const { nth, ...start } of writeAttempts(run, first, busiest)) {
       const injection = { calls, paths, error: 'ENOSPC', when: `${nth}${step}` } as const;
-      recording = await run.record(fault, { ...FAILING_LOAD, ...start, injection, idleMs });
+      recording = await run.inject(fault, { ...FAILING_LOAD, ...start, injection, idleMs });
       if (recording.hits > 0 && recording.readyMs < Infinity && recording.whyIncomplete === undefined) break;
       recording = undefined;
     }
     if (recording === undefined) {
-      if (await failUnnamedWrites(run, first, errors[0]!, idleMs)) return;
+      if (await failUnnamedWrites(run, first, writeError(run, first, 'failed', idleMs), idleMs)) return;
       // Some file systems report a full disk only at the sync.
       const reason = "no write was hit, since the files' names or threads differ in each run";
-      if (idleMs > 0) return void run.report.untraceable.push({ fault: 'fail-write', reason });
-      run.report.notTried.push(`a write that fails: ${reason}`);
+      if (idleMs > 0) return run.giveWay('no-images', reason);
+      run.giveWay('errors-at-syncs', `a write that fails: ${reason}`);
       return injectSyncs(run, 'fail-write', first, 'fails with ENOSPC', { error: 'ENOSPC' });
     }
     run.count('failed writes', recording.hits);

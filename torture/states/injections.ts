@@ -4,7 +4,7 @@ import type { TargetStage } from '../outcome/outcome.js';
 import { type Injection, SYNC_CALLS } from '../trace/strace.js';
 import type { Sync } from '../trace/traced-disk.js';
 import { droppedPages, seenFrom, worstOnExt4 } from './choice.js';
-import { callsLike, hasStarted, restartAfter, SITE_LOAD, strikeEachSite } from './site-errors.js';
+import { callsLike, hasStarted, SITE_LOAD, type SiteError, strikeEachSite } from './site-errors.js';
 import { siteOf } from './sites.js';
 import { SAMPLES, type StagesRun } from './stages-run.js';
 import type { Recording } from './subject.js';
@@ -23,22 +23,25 @@ export async function holdSyncs(run: StagesRun, first: Recording): Promise<void>
 
 export async function failSyncs(run: StagesRun, first: Recording): Promise<void> {
   await injectSyncs(run, 'fail-fsync', first, 'fails with EIO', {});
-  await strikeEachSite(run, first, {
+  await failEachSync(run, first);
+}
+
+export async function failEachSync(run: StagesRun, first: Recording, runsMax?: number): Promise<void> {
+  const error: SiteError = {
     effect: 'failed',
     candidates: ({ syncs }) => syncs.filter(({ call, inode }) => inode && SYNC_CALLS.includes(call.name)),
     counted: callsLike,
     async strike({ call }, nth) {
       const fault = `fail-fsync: one ${call.name} fails with EIO`;
-      const recording = await run.record(fault, { ...SITE_LOAD, injection: { calls: [call.name], when: `${nth}` } });
+      const recording = await run.inject(fault, { ...SITE_LOAD, injection: { calls: [call.name], when: `${nth}` } });
       // An error while the store is being created breaks no promise.
       if (syncsOf(recording).some(({ call }) => /INJECTED/.test(call.resultText) && !hasStarted(recording, call)))
-        return;
-      if (!(await checkSyncHits(run, 'fail-fsync', recording, fault)) || recording.whyIncomplete !== undefined) return;
-      // The handling of the error may itself have deleted something. An image of a mapped file can lack what a kill keeps.
-      if (recording.disks.every(({ mapped }) => mapped.size === 0))
-        await run.trials.run(restartAfter(recording, fault));
+        return run.giveWay('error-at-start', 'a failed fsync while the store is being created');
+      // The handling of the error may itself have deleted something.
+      if (await checkSyncHits(run, 'fail-fsync', recording, fault)) await run.checkLeft(recording, fault);
     },
-  });
+  };
+  await strikeEachSite(run, first, error, runsMax);
 }
 
 /** Which call to hit first, in each attempt. A broker's start may take more calls than the last did, and a workload may be short. */
@@ -56,18 +59,20 @@ export async function injectSyncs(
   effect: Partial<Injection>,
 ): Promise<void> {
   const busiest = busiestSync(first);
-  if (busiest === undefined)
-    return void run.report.skipped.push({ fault: stage, reason: 'the target calls no fsync under load' });
+  if (busiest === undefined) return run.giveWay('nothing-to-strike', 'the target calls no fsync under load');
   const isHold = effect.holdMs !== undefined;
   const fault = `${stage}: ${busiest.name} ${what}`;
   let cause = '';
   for (const nth of firstHits(run, busiest)) {
     const injection = { calls: [busiest.name], ...effect, when: isHold ? `${nth}` : `${nth}+${FAILURE_STEP}` };
-    const recording = await run.record(fault, { ...(isHold ? { records: 1 } : FAILING_LOAD), injection });
+    const recording = await run.inject(fault, { ...(isHold ? { records: 1 } : FAILING_LOAD), injection });
     if (recording.error) cause = `: ${recording.error.message}`;
-    if (await checkSyncHits(run, stage, recording, fault)) return;
+    if (!(await checkSyncHits(run, stage, recording, fault))) continue;
+    // Writes that pile up behind a slow sync take paths that no other recording reaches.
+    if (isHold && recording.error === undefined) await run.checkLeft(recording, fault);
+    return;
   }
-  run.report.inconclusive.push({ fault: stage, reason: `no ${busiest.name} was hit under load${cause}` });
+  run.giveWay('missed-call', `no ${busiest.name} was hit under load${cause}`);
 }
 
 /** Checks what the program did about the syncs that were held or failed. @returns whether there were any under load */
@@ -86,7 +91,7 @@ async function checkSyncHits(
   const cutMs = Math.min(endMs, ...(isStore ? [] : hits.map(({ process }) => process.endMs)));
   await checkEarly(run, stage, recording, fault, cutMs);
   if (isHold) return true;
-  await cutAfterErrors(run, stage, recording, fault, hits, cutMs);
+  await cutAfterErrors(run, recording, fault, hits, cutMs);
   for (const disk of disks) {
     // Only a node's first error counts: the program may have given up by the second.
     const hit = disk.syncs.find((sync) => hits.includes(sync));
@@ -98,7 +103,6 @@ async function checkSyncHits(
 /** Cuts the power as soon as the program has carried on after a failed sync. Later, a checkpoint might hide the dropped pages. */
 async function cutAfterErrors(
   run: StagesRun,
-  stage: TargetStage,
   recording: Recording,
   fault: string,
   errors: readonly Sync[],
@@ -113,7 +117,7 @@ async function cutAfterErrors(
   const cuts = [...new Set(times.map((ms) => seenFrom(recording, ms)))].filter((ms) => ms < untilMs);
   if (whyIncomplete !== undefined) {
     const reason = `it carries on after a failed sync, but ${whyIncomplete}`;
-    if (cuts.length > 0) run.report.untraceable.push({ fault: stage, reason });
+    if (cuts.length > 0) run.giveWay('no-images', reason);
     return;
   }
   const states = cuts.map((cutMs) => ({ cutMs, losses: droppedPages(recording, cutMs) }));
@@ -139,7 +143,7 @@ async function checkEarly(
     }
     if (whyIncomplete !== undefined) {
       const reason = `${isStore ? '' : `${text}, but `}the trace is incomplete: ${whyIncomplete}`;
-      return void run.report.inconclusive.push({ fault: stage, reason });
+      return run.giveWay('broken-trace', reason);
     }
     await run.trials.run({ fault: `${fault}, then a power cut`, recording, state: worstOnExt4(recording, atMs) });
   }

@@ -1,4 +1,5 @@
 /** What the clients of a recording sent and were told, and from that, what the broker owes after a cut at any moment. */
+import { isDamaged } from '../../harness/identified-value.js';
 import { lossWindowMs } from '../../harness/target/losses.js';
 import type { TargetPromises } from '../../harness/target/target.js';
 
@@ -51,6 +52,8 @@ export const identitiesIn = (bytes: Buffer): string[] => bytes.toString('latin1'
 
 export class Ledger {
   readonly entries = new Map<string, Entry>();
+  /** The first corrupted value that a consumer has got. */
+  damaged: string | undefined;
   readonly #grace: Grace;
 
   /** @param debt what the broker owes from before this recording */
@@ -69,8 +72,14 @@ export class Ledger {
     return entry;
   }
 
+  /** Notes that a consumer has got a record or message. */
+  served(identity: string): void {
+    if (isDamaged(identity)) this.damaged ??= identity;
+  }
+
   /** Notes that a consumer of a log has got a record. */
   read(identity: string, offset: number | undefined): void {
+    this.served(identity);
     const entry = this.entries.get(identity);
     if (entry?.readMs === Infinity) Object.assign(entry, { readMs: replyMs(), offset: entry.offset ?? offset });
   }

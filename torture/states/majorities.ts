@@ -23,11 +23,11 @@ function subsetsOf(ids: readonly number[], size: number): number[][] {
 }
 
 export async function majorities(run: StagesRun, first: Recording): Promise<void> {
-  const { report, random, trials } = run;
+  const { random, trials } = run;
   const ids = first.disks.map(({ node }) => node);
   const all = subsetsOf(ids, (ids.length >> 1) + 1);
   if (all.length > MAJORITIES_MAX)
-    report.notTried.push(`${all.length - MAJORITIES_MAX} of the ${all.length} majorities`);
+    run.giveWay('budget', `${all.length - MAJORITIES_MAX} of the ${all.length} majorities`);
   while (all.length > MAJORITIES_MAX) all.splice(random.below(all.length), 1);
   const rounds = [
     ...all.map((slow) => ({
@@ -46,9 +46,9 @@ export async function majorities(run: StagesRun, first: Recording): Promise<void
   ];
   for (const { what, restarted, ...script } of rounds) {
     const recording = await run.record(`majorities: ${what}`, script);
-    const reason = recording.error?.message ?? recording.whyIncomplete;
-    if (reason !== undefined)
-      return void report.inconclusive.push({ fault: 'majorities', reason: `when ${what}, ${reason}` });
+    const { error, whyIncomplete } = recording;
+    if (error !== undefined) return run.giveWay('unexplained-failure', `when ${what}, ${error.message}`);
+    if (whyIncomplete !== undefined) return run.giveWay('broken-trace', `when ${what}, ${whyIncomplete}`);
     for (const majority of restarted) {
       const fault = `majorities: ${what}, the power is cut, and nodes ${majority.join(', ')} start first`;
       const result = await trials.run({
@@ -57,13 +57,9 @@ export async function majorities(run: StagesRun, first: Recording): Promise<void
         majority,
         state: worstOnExt4(recording, weakestMoment(recording, majority)),
       });
-      const { whyNoMajority } = run.subject as BrokerSubject;
-      if (whyNoMajority !== undefined) {
-        report.warnings.push(`nodes ${majority.join(', ')} do not work without the others: ${whyNoMajority}`);
-        return void report.notTried.push('the restart of each majority without the other nodes');
-      }
-      if (result === 'unseen')
-        report.inconclusive.push({ fault: 'majorities', reason: 'a mapped file could not be read after its sync' });
+      if ((run.subject as BrokerSubject).whyNoMajority !== undefined)
+        return run.giveWay('unreached', 'the restart of each majority without the other nodes');
+      if (result === 'unseen') run.giveWay('broken-trace', 'a mapped file could not be read after its sync');
       else run.count('restarted majorities', 1);
     }
   }

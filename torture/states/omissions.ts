@@ -2,7 +2,8 @@
 import type { TargetStage } from '../outcome/outcome.js';
 import type { Effect } from './sites.js';
 import type { StagesRun } from './stages-run.js';
-import type { Recording } from './subject.js';
+import { isMapped, type Recording } from './subject.js';
+import { sceneOf } from './trials.js';
 
 const NAMES_MAX = 8;
 
@@ -25,20 +26,32 @@ function listed(names: readonly string[]): string {
 
 export async function noteOmissions(run: StagesRun, first: Recording, stages: readonly TargetStage[]): Promise<void> {
   const { sites } = run.trials;
-  const { notTried } = run.report;
   for (const effect of Object.keys(FAULTS) as Effect[]) {
     const { what, stage, whyNone } = FAULTS[effect];
     const spared = sites.spared(effect);
-    if (spared.length > 0) notTried.push(`${what} at these call sites:${listed(spared)}`);
-    else if (stages.includes(stage) && !sites.counts[effect]) notTried.push(`${what}: ${whyNone}`);
+    if (spared.length > 0) run.giveWay('budget', `${what} at these call sites:${listed(spared)}`);
+    else if (stages.includes(stage) && !sites.counts[effect]) run.giveWay('unreached', `${what}: ${whyNone}`);
   }
   if (sites.unreached.length > 0)
-    notTried.push(
+    run.giveWay(
+      'unreached',
       `a loss that could break a promise at these call sites, since none depended on the node while it needed their data:${listed(sites.unreached)}`,
     );
   if (sites.untriedClasses > 0)
-    notTried.push(`${sites.untriedClasses} classes of crash state at their call sites; raise --states`);
-  const unreached = stages.includes('crash-states') ? await run.subject.unreachedFunctions?.(first) : undefined;
-  if (unreached?.length)
-    notTried.push(`functions whose writes or syncs neither the workload nor a recovery reached:${listed(unreached)}`);
+    run.giveWay('budget', `${sites.untriedClasses} classes of crash state at their call sites; raise --states`);
+  if (stages.includes('crash-states')) await noteFunctions(run, first);
+}
+
+async function noteFunctions(run: StagesRun, recording: Recording): Promise<void> {
+  const state = { cutMs: recording.ledger.lastAcknowledgedMs, losses: [] };
+  const killed = { fault: 'crash-states: a kill after the last acknowledgement', recording, state, isKill: true };
+  // An image of a mapped file can lack what a kill keeps, so the recovery then owes only what it does after a power cut.
+  const trial = { ...killed, isKill: !isMapped(recording) };
+  const { names = [], symptom } = (await run.subject.unreachedFunctions?.(sceneOf(trial))) ?? {};
+  if (symptom && (await run.trials.run(trial)) === 'passed')
+    run.concessions.note('fails-under-stacks', `under strace -k, ${symptom.message}`, 'crash-states');
+  if (names.length > 0) {
+    const what = 'functions whose writes or syncs neither the workload nor a recovery reached';
+    run.giveWay('unreached', `${what}:${listed(names)}`);
+  }
 }

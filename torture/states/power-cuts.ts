@@ -9,14 +9,12 @@ import { isPossibleOnExt4 } from './ext4.js';
 import { type Grace, graceOf, SLACK_MS } from './ledger.js';
 import { inTurns } from './lists.js';
 import { SAMPLES, type StagesRun } from './stages-run.js';
-import type { Recording } from './subject.js';
+import { isMapped, type Recording, type Scene } from './subject.js';
 import { sceneOf, type Trial } from './trials.js';
 
 /** A recovery and the first start get these shares of the states that the load gets. */
-const RECOVERY_SHARE = 1 / 5;
+export const RECOVERY_SHARE = 1 / 5;
 const START_SHARE = 1 / 10;
-
-const isMapped = ({ disks }: Recording): boolean => disks.some(({ mapped }) => mapped.size > 0);
 
 export async function crashStates(run: StagesRun, recording: Recording): Promise<void> {
   const { trials, subject } = run;
@@ -27,7 +25,7 @@ export async function crashStates(run: StagesRun, recording: Recording): Promise
   if (recording.isStore) await killStore(run, recording);
   for (const crash of ['kill', 'power-cut'] as const) {
     const reason = await crashAtBound(run, recording, crash);
-    if (reason !== undefined) run.report.inconclusive.push({ fault: 'crash-states', reason });
+    if (reason !== undefined) run.giveWay('untested-bound', reason);
   }
   const idle = { fault: 'crash-states: a power cut while idle', recording, state: worstOnExt4(recording, endMs) };
   const isIdleSafe = (await trials.run(idle)) === 'passed';
@@ -43,7 +41,7 @@ export async function crashStates(run: StagesRun, recording: Recording): Promise
   }
   await exploreKills(run, explorer, recording, torn);
   if (isMapped(recording))
-    run.report.notTried.push('a power cut after a restart on the unsynced data that a kill has left');
+    run.giveWay('mapped-files', 'a power cut after a restart on the unsynced data that a kill has left');
   else for (const trial of (passed.get('unsynced') ?? []).slice(0, SAMPLES)) await recoverInCache(run, trial);
   const losses = lossesOf(pendingAt(recording, readyMs).filter(({ data, durableMs }) => !data && durableMs > endMs));
   const state = { cutMs: endMs, losses };
@@ -56,21 +54,22 @@ export async function crashStates(run: StagesRun, recording: Recording): Promise
   // A user's check need not accept a store that was never created, and a cluster that was never formed may wait for its operator.
   if (nodes === 1 && !(await subject.check(sceneOf({ ...start, state: { cutMs: 0, losses: [] } })))) {
     await explorer.explore(start, 0, states * START_SHARE);
-  } else run.report.notTried.push('a power cut during the first start');
+  } else run.giveWay('unreached', 'a power cut during the first start');
   if (explorer.untried > 0)
-    run.report.notTried.push(`${explorer.untried} more groups of crash states; raise --states, or try other seeds`);
+    run.giveWay('budget', `${explorer.untried} more groups of crash states; raise --states, or try other seeds`);
 }
 
-function reportUnseen({ report }: StagesRun, recording: Recording): void {
+function reportUnseen(run: StagesRun, recording: Recording): void {
   const [path, ...more] = new Set(recording.disks.flatMap(({ mapped }) => [...mapped.values()]));
   const files = `${path}${more.length > 0 ? ` and ${more.length} more` : ''}`;
-  report.notTried.push(
+  run.giveWay(
+    'mapped-files',
     `in the mapped ${files}: contents between two readings, an msync of too short a range, pages that a failed sync drops`,
   );
   const share = unseenShare(recording);
   const reason = `at ${Math.ceil(100 * share)}% of the acknowledgements, a mapped file had not been read during its last sync`;
-  if (share > 1 / 2) report.inconclusive.push({ fault: 'crash-states', reason });
-  else if (share > 0) report.notTried.push(`some power cuts: ${reason}`);
+  if (share > 1 / 2) run.giveWay('broken-trace', reason);
+  else if (share > 0) run.giveWay('mapped-files', `some power cuts: ${reason}`);
 }
 
 /** Crashes as soon as the last record is older than the time that the setting may lose. @returns why that time stays untested */
@@ -109,12 +108,9 @@ async function killStore(run: StagesRun, first: Recording): Promise<void> {
   for (let i = 0; i < SAMPLES; i++) {
     const killAfter = 1 + run.random.below(first.ledger.entries.size);
     const fault = `crash-states: a kill after promise ${killAfter}`;
-    const recording = await run.record(fault, { records: 0, killAfter });
+    const recording = await run.inject(fault, { records: 0, killAfter });
     if (recording.whyIncomplete !== undefined) {
-      return void run.report.inconclusive.push({
-        fault: 'crash-states',
-        reason: `after a kill, ${recording.whyIncomplete}`,
-      });
+      return run.giveWay('broken-trace', `after a kill, ${recording.whyIncomplete}`);
     }
     run.count('kills', 1);
     await run.trials.run({ fault, recording, state: { cutMs: recording.endMs, losses: [] }, isKill: true });
@@ -131,7 +127,7 @@ async function exploreKills(
   const grace = graceOf(run.subject.plan);
   if (grace.kill === grace['power-cut']) return;
   if (isMapped(recording))
-    return void run.report.notTried.push('a kill during a start, since the program maps its files');
+    return run.giveWay('mapped-files', 'a kill during a start, since the program maps its files');
   const count = run.subject.plan.states * RECOVERY_SHARE;
   const underLoad = { fault: 'crash-states: a kill under load', recording, isKill: true };
   await explorer.explore(underLoad, recording.readyMs, count);
@@ -148,7 +144,7 @@ async function exploreKills(
 }
 
 /** Traces the recovery from a crash, and crashes again after a few new records. */
-async function recover(
+export async function recover(
   run: StagesRun,
   after: Trial,
   second: Pick<Trial, 'fault' | 'isKill'> = {
@@ -156,41 +152,58 @@ async function recover(
   },
   disks?: TracedDisk[],
 ): Promise<Omit<Trial, 'state'> | undefined> {
-  const injection = isMapped(after.recording) ? run.hold : undefined;
   const record = (majority?: readonly number[]): Promise<Recording> => {
     const scene = { ...sceneOf(after), majority, ...(disks && { hasRebooted: false }) };
-    return run.record('a recovery', { records: 2, scene, ...(disks && { disks }), injection, idleMs: run.idleMs() });
+    return recordRecovery(run, scene, isMapped(after.recording), disks);
   };
   let majorities = majoritiesAround(run, after);
   let recording = await record(majorities?.first);
   // No target promises that a majority works without the other nodes.
   if (majorities && recording.error) {
     if (recording.error.kind === 'liveness') (run.subject as BrokerSubject).whyNoMajority = recording.error.message;
-    run.report.notTried.push(`a recovery of a majority without the other nodes: ${recording.error.message}`);
+    else run.giveWay('majority-exits', `in a recovery of a majority, ${recording.error.message}`);
+    run.giveWay('unreached', `a recovery of a majority without the other nodes: ${recording.error.message}`);
     majorities = undefined;
     recording = await record();
   }
   const { error, whyIncomplete } = recording;
   if (error !== undefined) {
     // A restart without strace tells whether the image is to blame.
-    if ((await run.trials.run(after)) !== 'passed') return undefined;
-    return void run.report.inconclusive.push({
-      fault: 'crash-states',
-      reason: `in a traced recovery, ${error.message}`,
-    });
+    if ((await run.trials.run(after)) === 'failed') return undefined;
+    return run.giveWay('unexplained-failure', `in a traced recovery, ${error.message}`);
   }
   if (whyIncomplete !== undefined)
-    return void run.report.notTried.push(`a crash during one of the recoveries: ${whyIncomplete}`);
+    return run.giveWay('spare-trace', `a crash during one of the recoveries: ${whyIncomplete}`);
   const trial = { ...second, recording, after };
   run.count('traced recoveries', 1);
+  await crashAfterRecovery(run, trial, majorities?.second);
+  return trial;
+}
+
+export function recordRecovery(
+  run: StagesRun,
+  scene: Scene,
+  hasMaps: boolean,
+  disks?: TracedDisk[],
+): Promise<Recording> {
+  const injection = hasMaps ? run.hold : undefined;
+  return run.record('a recovery', { records: 2, scene, ...(disks && { disks }), injection, idleMs: run.idleMs() });
+}
+
+/** @param majority the nodes that start first after the crash */
+export async function crashAfterRecovery(
+  { trials }: StagesRun,
+  base: Omit<Trial, 'state'>,
+  majority: readonly number[] | undefined,
+): Promise<void> {
+  const { recording, isKill } = base;
   // The close at the end of a store's check may repair what its recovery has left.
   const beforeClose =
     recording.isStore && recording.ledger.acknowledged.length > 0 ? [recording.ledger.lastAcknowledgedMs] : [];
   for (const cutMs of [...beforeClose, recording.endMs]) {
-    const state = second.isKill ? { cutMs, losses: [] } : worstOnExt4(recording, cutMs);
-    await run.trials.run({ ...trial, state, majority: majorities?.second });
+    const state = isKill ? { cutMs, losses: [] } : worstOnExt4(recording, cutMs);
+    await trials.run({ ...base, state, majority });
   }
-  return trial;
 }
 
 /**

@@ -53,7 +53,12 @@ export function sitesFor({ trials }: StagesRun, { disks, readyMs }: Recording, e
   return groupBy(members, ({ site }) => site.id).sort((a, b) => a.length - b.length);
 }
 
-export async function strikeEachSite(run: StagesRun, first: Recording, error: SiteError): Promise<void> {
+export async function strikeEachSite(
+  run: StagesRun,
+  first: Recording,
+  error: SiteError,
+  runsMax = run.subject.plan.states * RUNS_SHARE[first.isStore ? 'store' : 'broker'],
+): Promise<void> {
   // A broker's load ends soon after the error. A workload runs to its end, where the next checkpoint would repair an early error.
   const latestMs = (first.isStore && first.ledger.acknowledged.at(-PROMISES_AFTER)?.[1].acknowledgedMs) || 0;
   const attempts = sitesFor(run, first, error).flatMap((members) => {
@@ -70,7 +75,7 @@ export async function strikeEachSite(run: StagesRun, first: Recording, error: Si
     });
     return groupBy(aims, ({ operation, nth }) => `${nth} ${operation.path}`).map(([aim], turn) => ({ ...aim!, turn }));
   });
-  let runsLeft = run.subject.plan.states * RUNS_SHARE[first.isStore ? 'store' : 'broker'];
+  let runsLeft = runsMax;
   for (const { operation, site, nth } of attempts.sort((a, b) => a.turn - b.turn)) {
     if (!run.trials.sites.has(error.effect, site) && runsLeft-- > 0) await error.strike(operation, nth);
   }

@@ -1,37 +1,22 @@
-/** What the traced stages of one run share: the subject, its trials and the report. */
+/** What the traced stages of one run share: the subject, its trials and the counts. */
 import type { Random } from '../images/random.js';
-import type { TargetStage } from '../outcome/outcome.js';
+import type { Concessions, Yielding } from '../outcome/concessions.js';
 import { SYNC_CALLS } from '../trace/strace.js';
-import { unseenShare } from './choice.js';
 import { graceOf, SLACK_MS } from './ledger.js';
-import type { SiteCoverage } from './sites.js';
-import { type Recording, recordInOrder, type Script, type Subject } from './subject.js';
+import { restartAfter } from './site-errors.js';
+import { hasFailedCall, isMapped, type Recording, recordInOrder, type Script, type Subject } from './subject.js';
 import type { Trials } from './trials.js';
 
 /** The holds of the first recording. The next is tried if this process was too slow to read the mapped files during many syncs. */
-const HOLDS_MS = [30, 120, 480] as const;
+export const HOLDS_MS = [30, 120, 480] as const;
 /** How many early acknowledgements, failed syncs and torn writes are followed up. */
 export const SAMPLES = 4;
 /** A longer `flushMs` or `killMs` is waited out only in the first recording. */
 const IDLE_MS_MAX = 6000;
 
-type Reasons = { fault: TargetStage; reason: string }[];
-
-export class StagesReport {
+export class StagesRun {
   acknowledged = 0;
   readonly happened: Record<string, number> = {};
-  /** The stages that have nothing to strike. */
-  readonly skipped: Reasons = [];
-  /** The stages that a trace of this program does not allow. */
-  readonly untraceable: Reasons = [];
-  readonly inconclusive: Reasons = [];
-  readonly warnings: string[] = [];
-  readonly notTried: string[] = [];
-  sites: SiteCoverage['counts'] = {};
-}
-
-export class StagesRun {
-  readonly report = new StagesReport();
   /** A reply that does not wait for a held sync arrives before it returns, and mapped files can be read meanwhile. */
   readonly hold = { calls: SYNC_CALLS, holdMs: 0 };
   readonly subject: Subject;
@@ -46,22 +31,49 @@ export class StagesRun {
     this.#onProgress = onProgress;
   }
 
+  get concessions(): Concessions {
+    return this.trials.concessions;
+  }
+
+  giveWay(name: Yielding, detail?: string): undefined {
+    return this.concessions.note(name, detail);
+  }
+
+  /** The caller must account for the recording's `error`. @throws RunEnded */
   async record(what: string, script: Script): Promise<Recording> {
     this.#onProgress(`tracing ${what}`);
-    const recording = await recordInOrder(this.subject, script);
-    this.report.acknowledged += recording.ledger.acknowledged.length;
+    const recording = await recordInOrder(this.subject, script, () => this.giveWay('clock-was-set'));
+    const { acknowledged, damaged } = recording.ledger;
+    this.acknowledged += acknowledged.length;
+    if (damaged !== undefined) {
+      const message = `the broker serves a record that was never sent (${damaged})\nwhile    tracing ${what}`;
+      this.trials.report(`${this.concessions.fault}:loss:damaged-read`, { kind: 'correctness', message });
+    }
     return recording;
   }
 
-  async recordFirst(records: number): Promise<Recording> {
-    const idleMs = this.idleMs(this.subject.plan.patienceMs + SLACK_MS);
-    for (let i = 0; ; i++) {
-      this.hold.holdMs = HOLDS_MS[i]!;
-      const script = { records, injection: this.hold, idleMs };
-      let first = await this.record('the load', script);
-      while (i === 0 && (await this.subject.adapt?.(first, this.report))) first = await this.record('the load', script);
-      if (i === HOLDS_MS.length - 1 || first.error || first.whyIncomplete || unseenShare(first) < 1 / 4) return first;
+  /** Records the load with a fault, which may miss. Only a call that was made to fail excuses the recording's `error`. @throws RunEnded */
+  async inject(fault: string, script: Script): Promise<Recording> {
+    const recording = await this.record(fault, script);
+    const { error, hits, readyMs } = recording;
+    if (error === undefined) return recording;
+    if (hasFailedCall(recording)) {
+      if (error.kind === 'liveness' && readyMs < Infinity) this.giveWay('hangs-after-error');
+      return recording;
     }
+    const isChecked = await this.checkLeft(recording, fault);
+    const isAtSlowSync = script.injection?.holdMs !== undefined && hits > 0 && error.kind === 'crash';
+    if (isAtSlowSync && isChecked) this.giveWay('stops-at-slow-sync', `with ${fault}, ${error.message}`);
+    else this.giveWay('unexplained-failure', `though no call had been made to fail, ${error.message}`);
+    return recording;
+  }
+
+  /** Restarts the program on what a recording has left. @returns whether that was possible @throws RunEnded */
+  async checkLeft(recording: Recording, fault: string): Promise<boolean> {
+    // An image of a mapped file can lack what a kill keeps, and a store that was never created need not open.
+    if (recording.whyIncomplete !== undefined || isMapped(recording)) return false;
+    if (recording.ledger.acknowledged.length > 0) await this.trials.run(restartAfter(recording, fault));
+    return true;
   }
 
   /** The idle time after which all that the setting promises within `limitMs` is due. */
@@ -71,6 +83,6 @@ export class StagesRun {
   }
 
   count(what: string, times: number): void {
-    if (times > 0) this.report.happened[what] = (this.report.happened[what] ?? 0) + times;
+    if (times > 0) this.happened[what] = (this.happened[what] ?? 0) + times;
   }
 }

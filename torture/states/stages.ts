@@ -4,17 +4,22 @@
  */
 import { Cleanup } from '../../harness/cleanup.js';
 import { seeded } from '../images/random.js';
+import { type Conceded, Concessions } from '../outcome/concessions.js';
 import type { Findings } from '../outcome/findings.js';
 import { RunError, type TargetStage } from '../outcome/outcome.js';
 import { BrokerSubject } from './broker-subject.js';
+import { unseenShare } from './choice.js';
 import { corrupt } from './corruption.js';
+import { growLoad, recordKeys } from './faultless-load.js';
 import { failWrites } from './full-disk.js';
 import { failSyncs, holdSyncs } from './injections.js';
-import { graceOf } from './ledger.js';
+import { largeValues } from './large-values.js';
+import { graceOf, SLACK_MS } from './ledger.js';
 import { majorities } from './majorities.js';
 import { noteOmissions } from './omissions.js';
 import { crashStates } from './power-cuts.js';
-import { type StagesReport, StagesRun } from './stages-run.js';
+import type { SiteCoverage } from './sites.js';
+import { HOLDS_MS, StagesRun } from './stages-run.js';
 import { PROMISES_MAX, StoreSubject } from './store-subject.js';
 import type { Recording, SubjectPlan } from './subject.js';
 import { RunEnded, Trials } from './trials.js';
@@ -50,6 +55,11 @@ export const STAGES: Readonly<Record<TargetStage, Stage>> = {
     needsImages: true,
     run: failWrites,
   },
+  'large-values': {
+    about: 'a few of these faults on a key-value store with values of up to 2 MB',
+    needsImages: true,
+    run: largeValues,
+  },
   corrupt: {
     about: 'a damaged or lost file on one node, which must not cost the others their copies',
     needsImages: true,
@@ -60,6 +70,14 @@ export const STAGES: Readonly<Record<TargetStage, Stage>> = {
 
 export const STATES = 60;
 const RECORDS = 130;
+
+export interface StagesReport extends Conceded<TargetStage> {
+  readonly acknowledged: number;
+  readonly happened: Record<string, number>;
+  readonly sites: SiteCoverage['counts'];
+  /** The stages that a trace of this program does not allow. */
+  readonly untraceable: Conceded<TargetStage>['skipped'];
+}
 
 /** Why a stage cannot contradict the setting's promises; undefined if it can. */
 export function whyPointless(stage: TargetStage, plan: Pick<SubjectPlan, 'nodes' | 'promises'>): string | undefined {
@@ -83,45 +101,63 @@ export async function runStages(
     const subject = await (plan.store
       ? new StoreSubject(plan, folder, cleanup, seed).prepare()
       : BrokerSubject.create(plan, folder, cleanup));
-    const trials = new Trials(subject, findings, savedIn, onProgress);
+    const concessions = new Concessions<TargetStage>(stages[0]!);
+    const trials = new Trials(subject, findings, concessions, savedIn, onProgress);
     const run = new StagesRun(subject, trials, seeded(seed), onProgress);
     await runEach(run, stages, findings).catch((error: unknown) => {
       if (error instanceof RunError) findings.add('trace', error);
       else if (!(error instanceof RunEnded)) throw error;
     });
     run.count('crash states', trials.count);
-    run.report.warnings.push(...trials.warnings.values());
-    run.report.sites = trials.sites.counts;
-    return run.report;
+    if (subject instanceof BrokerSubject && subject.whyNoMajority !== undefined)
+      run.giveWay('no-majority', `a majority did not work without the other nodes: ${subject.whyNoMajority}`);
+    const { report, untraceable } = concessions;
+    const { acknowledged, happened } = run;
+    const warnings = [...report.warnings, ...trials.warnings.values()];
+    return { ...report, untraceable, warnings, acknowledged, happened, sites: trials.sites.counts };
   } finally {
     await cleanup.finish();
   }
 }
 
+async function recordFirst(run: StagesRun): Promise<Recording> {
+  const { subject } = run;
+  const idleMs = run.idleMs(subject.plan.patienceMs + SLACK_MS);
+  const store = subject instanceof StoreSubject && subject.plan.store!.workload === undefined ? subject : undefined;
+  for (let i = 0; ; i++) {
+    run.hold.holdMs = HOLDS_MS[i]!;
+    const script = { records: RECORDS, injection: run.hold, idleMs };
+    let first = await (store ? recordKeys(run, store, script) : run.record('the load', script));
+    if (store && i === 0 && (await growLoad(run, store, first))) first = await recordKeys(run, store, script);
+    if (i === HOLDS_MS.length - 1 || first.error || first.whyIncomplete || unseenShare(first) < 1 / 4) return first;
+  }
+}
+
 async function runEach(run: StagesRun, stages: readonly TargetStage[], findings: Findings): Promise<void> {
-  const { untraceable, inconclusive, notTried } = run.report;
-  const first = await run.recordFirst(RECORDS);
+  const first = await recordFirst(run);
   const { disks, readyMs, whyIncomplete, isStore, ledger } = first;
-  const all = (reason: string) => stages.map((fault) => ({ fault, reason }));
+  const giveUp = (name: 'no-images' | 'blind-check', reason: string): void => {
+    for (const fault of stages) run.concessions.note(name, reason, fault);
+  };
   if (disks.some(({ wasDenied }) => wasDenied)) {
-    if (readyMs === Infinity) {
-      return void untraceable.push(...all('it does not start without io_uring or Linux AIO, which no trace shows'));
-    }
-    notTried.push('a trace with io_uring or Linux AIO: the target was denied them, and used plain calls');
+    if (readyMs === Infinity)
+      return giveUp('no-images', 'it does not start without io_uring or Linux AIO, which no trace shows');
+    run.giveWay('denied-calls', 'a trace with io_uring or Linux AIO: the target was denied them, and used plain calls');
   }
   const whyBlind = await run.subject.whyBlind(first);
-  if (whyBlind !== undefined) return void inconclusive.push(...all(whyBlind));
+  if (whyBlind !== undefined) return giveUp('blind-check', whyBlind);
   if (!isStore && !disks.some(({ mapped, changes }) => mapped.size > 0 || changes.some(({ atMs }) => atMs > readyMs))) {
-    return void inconclusive.push(...all("the broker's processes wrote nothing in node.data under load"));
+    return giveUp('blind-check', "the broker's processes wrote nothing in node.data under load");
   }
   if (isStore && ledger.entries.size >= PROMISES_MAX)
-    notTried.push(`the workload after its first ${PROMISES_MAX} promises`);
+    run.giveWay('endless-workload', `the workload after its first ${PROMISES_MAX} promises`);
   for (const fault of (Object.keys(STAGES) as TargetStage[]).filter((name) => stages.includes(name))) {
+    run.concessions.fault = fault;
     if (STAGES[fault].needsImages && whyIncomplete !== undefined) {
-      untraceable.push({
-        fault,
-        reason: `${whyIncomplete}${isStore ? '' : ', so only real faults can test it (power-all, full)'}`,
-      });
+      run.giveWay(
+        'no-images',
+        `${whyIncomplete}${isStore ? '' : ', so only real faults can test it (power-all, full)'}`,
+      );
     } else await STAGES[fault].run(run, first);
   }
   if (whyIncomplete === undefined && findings.failure === undefined) await noteOmissions(run, first, stages);

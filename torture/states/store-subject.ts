@@ -12,6 +12,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
+import { type HostNote, NOTE_PREFIX } from '../../harness/target/host-notes.js';
 import { type KeyValueLoad, SHORTEST_LOAD } from '../../harness/target/key-value.js';
 import type { Cleanup } from '../../harness/cleanup.js';
 import { compiled } from '../../harness/package-root.js';
@@ -21,7 +22,7 @@ import { logTail } from '../../harness/server-process.js';
 import type { StoreRole, StoreTask } from '../../harness/target/store-host.js';
 import { VarveError } from '../../src/errors/errors.js';
 import { shellWord } from '../../src/input/terminal-text.js';
-import { RunError } from '../outcome/outcome.js';
+import { quoted, RunError } from '../outcome/outcome.js';
 import { digestOf, type Image, readImage, whyNoImage, writeImage } from '../trace/data-directory.js';
 import { rebootCommand } from '../trace/reboot.js';
 import { addNativeStacks } from '../trace/native-stacks.js';
@@ -31,9 +32,6 @@ import { parseCalls, pathOf, type SystemCall } from '../trace/system-calls.js';
 import type { Operation } from '../trace/traced-disk.js';
 import { Tracer } from '../trace/tracer.js';
 import { unreached, writingFunctionsOf } from '../trace/writing-functions.js';
-import { quoted } from './clients.js';
-import { writesUntilCompaction } from './compaction.js';
-import { imageAfter } from './crash-state.js';
 import { type Debt, graceOf, Ledger, lineOf, NO_DEBT } from './ledger.js';
 import { shapeOf } from './sites.js';
 import { REFUSAL_MS, type Recording, type Scene, type Script, type Subject, type SubjectPlan } from './subject.js';
@@ -44,8 +42,6 @@ export const PROMISES_MAX = 1000;
 const POLL_MS = 5;
 /** Slows a workload down, so that a kill comes soon after the chosen promise. */
 const PROMISE_HOLD_MS = 10;
-/** The key-value workload waits for a compaction for so many writes per crash state, and goes on for a few after it. */
-const COMPACTION = { writesPerState: 10, writesMax: 900, writesAfter: 15 };
 
 interface Job extends Pick<Script, 'idleMs' | 'killAfter'> {
   readonly scene?: Scene;
@@ -59,7 +55,13 @@ export class StoreSubject implements Subject {
   readonly plan: SubjectPlan;
   readonly folder: string;
   readonly ports = [[0, 0, 0, 0]];
-  readonly #seed: number;
+  /** The data directory that each workload begins with. */
+  prepared: Image = new Map();
+  /** The writes of the next key-value workload. */
+  load: KeyValueLoad = SHORTEST_LOAD;
+  /** The optional methods that a key-value store has turned out to have. */
+  readonly methods = { del: false, batch: false, close: false };
+  readonly seed: number;
   readonly #cleanup: Cleanup;
   readonly #mark = newMark();
   readonly #root: string;
@@ -68,13 +70,11 @@ export class StoreSubject implements Subject {
   readonly #said: string;
   /** The digests of the scenes on which the check has passed. */
   readonly #passed = new Set<string>();
-  #prepared: Image = new Map();
-  #load: KeyValueLoad = SHORTEST_LOAD;
 
   constructor(plan: SubjectPlan, folder: string, cleanup: Cleanup, seed: number) {
     this.plan = plan;
     this.folder = realpathSync(folder);
-    this.#seed = seed;
+    this.seed = seed;
     this.#cleanup = cleanup;
     this.#root = join(this.folder, 'data');
     this.#cwd = realpathSync(dirname(resolve(plan.file)));
@@ -87,14 +87,14 @@ export class StoreSubject implements Subject {
   async prepare(): Promise<this> {
     if (this.plan.store!.prepare === undefined) return this;
     const problem = (await this.#run('prepare', {}))?.message ?? whyNoImage(this.#root);
-    if (problem !== undefined) throw this.#mistake(problem);
-    this.#prepared = readImage(this.#root);
+    if (problem !== undefined) throw this.mistake(problem);
+    this.prepared = readImage(this.#root);
     return this;
   }
 
   /** Traces the workload, or on a given scene the check, which is the store's recovery. */
   async record(script: Script): Promise<Recording> {
-    const { scene = { images: [this.#prepared], debt: NO_DEBT }, killAfter } = script;
+    const { scene = { images: [this.prepared], debt: NO_DEBT }, killAfter } = script;
     const slowed = { calls: ['write', 'writev'], holdMs: PROMISE_HOLD_MS, paths: [this.#said] };
     const injection = killAfter === undefined ? script.injection : slowed;
     const place = { node: 1, file: join(this.folder, 'trace'), root: this.#root, cwd: this.#cwd };
@@ -108,12 +108,13 @@ export class StoreSubject implements Subject {
     const hasErrors = injection !== undefined && injection.holdMs === undefined;
     const symptom = await this.#run(role, { ...script, scene, tracer, idleMs, hasErrors });
     const exitMs = Date.now() + 1;
+    for (const method of ['del', 'batch', 'close'] as const) this.methods[method] ||= this.#hasNoted(method);
     const disk = await tracer.finish(script.disks?.[0] ?? scene.images[0]!);
     const ledger = new Ledger(graceOf(this.plan), scene.debt);
     this.#enter(ledger, disk.calls, beganMs, exitMs);
     // Without `prepare`, the workload creates the store before its first promise. The key-value workload's first line is only its seed.
     const first = ledger.acknowledged[this.plan.store!.workload === undefined ? 1 : 0];
-    const createdMs = this.#prepared.size > 0 ? undefined : first?.[1].acknowledgedMs;
+    const createdMs = this.prepared.size > 0 ? undefined : first?.[1].acknowledgedMs;
     // Nothing syncs after a clean exit, so there is no need to wait until the last promise takes effect.
     const isClean = symptom === undefined && ledger.entries.size < (killAfter ?? PROMISES_MAX);
     return {
@@ -123,6 +124,8 @@ export class StoreSubject implements Subject {
       readyMs: role === 'check' ? exitMs : (createdMs ?? beganMs),
       endMs: isClean ? Date.now() + 1 + idleMs : exitMs,
       error: symptom && new RunError(symptom.kind, symptom.message),
+      isRefused: this.#hasNoted('refused'),
+      load: scene.load ?? this.load,
       whyIncomplete: disk.whyIncomplete,
       hits: tracer.hits,
       isStore: true,
@@ -148,62 +151,26 @@ export class StoreSubject implements Subject {
 
   /** Tries the check where its answer is known, right after the first recording. @throws VarveError INVALID_CONFIG */
   async whyBlind({ ledger, error, endMs, whyIncomplete }: Recording): Promise<string | undefined> {
-    if (error) throw this.#mistake(`without any fault, ${error.message}`);
-    if (whyIncomplete !== undefined) return undefined;
+    if (error) throw this.mistake(`without any fault, ${error.message}`);
     const debt = ledger.debtAt(endMs, 'kill');
-    for (const when of ['without any crash', 'when it runs a second time, as it will after a crash during recovery']) {
+    const occasions = ['without any crash', 'when it runs a second time, as it will after a crash during recovery'];
+    // A failure of the key-value check is the store's, and faultless-load.ts has looked for one.
+    for (const when of this.plan.store!.workload === undefined ? [] : occasions) {
       const symptom = await this.check({ images: [], debt });
-      if (symptom) throw this.#mistake(`${when}, ${symptom.message}`);
+      if (symptom) throw this.mistake(`${when}, ${symptom.message}`);
     }
+    if (whyIncomplete !== undefined) return undefined;
     const times = ledger.acknowledged.map(([, { acknowledgedMs }]) => acknowledgedMs);
     if (times.length === 0) return 'the workload promised nothing';
     if (times.length > 1 && new Set(times).size === 1)
       return 'the workload printed all promises at once: flush each line';
-    if (await this.check({ images: [this.#prepared], debt: ledger.debtAt(Number.MAX_VALUE, 'kill') })) return undefined;
+    if (await this.check({ images: [this.prepared], debt: ledger.debtAt(Number.MAX_VALUE, 'kill') })) return undefined;
     return 'the check passes even without anything that the workload wrote: it must compare the data directory with the promises';
   }
 
-  /** Makes the key-value workload serial if the store needs that, and long enough for a compaction. */
-  async adapt(first: Recording, { notTried, warnings }: Parameters<Required<Subject>['adapt']>[1]): Promise<boolean> {
-    if (this.plan.store!.workload !== undefined) return false;
-    const problem = first.error ?? (await this.check({ images: [], debt: first.ledger.debtAt(first.endMs, 'kill') }));
-    if (problem && this.#load.isConcurrent) {
-      warnings.push(
-        `the run makes one write at a time, since concurrent writes fail without any fault: ${problem.message}`,
-      );
-      this.#load = { ...this.#load, isConcurrent: false };
-      return true;
-    }
-    if (problem || first.whyIncomplete || writesUntilCompaction(first) !== undefined) return false;
-    const writesMax = Math.min(COMPACTION.writesMax, COMPACTION.writesPerState * this.plan.states);
-    const mayGrow = this.#load.writes === SHORTEST_LOAD.writes && writesMax > this.#load.writes;
-    const needed = mayGrow ? await this.#seekCompaction(writesMax) : undefined;
-    if (needed === undefined) {
-      const writes = mayGrow ? writesMax : this.#load.writes;
-      notTried.push(
-        `a compaction under load: the store reused no space in ${writes} writes; configure it to compact early`,
-      );
-      return false;
-    }
-    this.#load = { ...this.#load, writes: Math.max(needed, SHORTEST_LOAD.writes) + COMPACTION.writesAfter };
-    return true;
-  }
-
-  /** Tries a longer workload, and leaves everything as it was. @returns after how many writes the store compacted, if it did */
-  async #seekCompaction(writes: number): Promise<number | undefined> {
-    const [load, left] = [this.#load, readImage(this.#root)];
-    this.#load = { ...load, writes };
-    try {
-      const recording = await this.record({ records: 0 });
-      return recording.error || recording.whyIncomplete ? undefined : writesUntilCompaction(recording);
-    } catch (error) {
-      // A trace that is too large only means that the short workload stays.
-      if (error instanceof RunError) return undefined;
-      throw error;
-    } finally {
-      this.#load = load;
-      writeImage(this.#root, left);
-    }
+  /** The data directory as it is now; none if it is too large for an image. */
+  get imagesLeft(): Image[] {
+    return whyNoImage(this.#root) === undefined ? [readImage(this.#root)] : [];
   }
 
   async addStacks({ script, disks }: Recording, operations: readonly Operation[]): Promise<void> {
@@ -221,24 +188,22 @@ export class StoreSubject implements Subject {
     addNativeStacks(calls, first, second.calls, (path) => (isTemporary(path) ? 'tmp' : shapeOf(path)));
   }
 
-  async unreachedFunctions({ disks, ledger }: Recording): Promise<string[]> {
+  async unreachedFunctions(killed: Scene): Promise<{ names: string[]; symptom?: Symptom }> {
     const { open, workload = open } = this.plan.store!;
     const [program] = Array.isArray(workload) ? workload : [];
     const path = program?.includes('/') ? resolve(this.#cwd, program) : program && findProgram(program);
-    if (!path || !existsSync(path)) return [];
+    if (!path || !existsSync(path)) return { names: [] };
     const binary = realpathSync(path);
     const functions = await writingFunctionsOf(binary);
-    if (functions.length === 0) return [];
+    if (functions.length === 0) return { names: [] };
     const names = [...SYNC_CALLS, 'write', 'writev', 'pwrite64', 'pwritev', 'pwritev2'];
-    const cutMs = ledger.lastAcknowledgedMs;
-    const killed = { images: [imageAfter({ cutMs, losses: [] }, disks[0]!)], debt: ledger.debtAt(cutMs, 'kill') };
     const runs = [await this.#traceStacks(undefined, names), await this.#traceStacks(killed, names)];
-    if (!runs.every(({ hasEnded }) => hasEnded)) return [];
-    return unreached(
-      binary,
-      functions,
-      runs.flatMap(({ calls }) => calls),
-    );
+    // A strace that was built without -k starts no program, and records no call.
+    if (runs.some(({ calls }) => calls.length === 0)) return { names: [] };
+    const symptom = runs.find((one) => one.symptom)?.symptom;
+    if (symptom) return { names: [], symptom };
+    const calls = runs.flatMap((one) => one.calls);
+    return { names: await unreached(binary, functions, calls) };
   }
 
   /** Runs the workload, or on a given scene the check, and records these calls with their stacks. */
@@ -246,15 +211,15 @@ export class StoreSubject implements Subject {
     scene: Scene | undefined,
     names: readonly string[],
     variables?: readonly string[],
-  ): Promise<{ calls: SystemCall[]; hasEnded: boolean }> {
+  ): Promise<{ calls: SystemCall[]; symptom: Symptom | undefined }> {
     const file = join(this.folder, 'stacks');
     // It stays empty if strace was built without -k.
     writeFileSync(file, '');
     const symptom = await this.#run(scene ? 'check' : 'workload', {
-      scene: scene ?? { images: [this.#prepared], debt: NO_DEBT },
+      scene: scene ?? { images: [this.prepared], debt: NO_DEBT },
       wrapper: stacksCommand(file, names, variables),
     });
-    return { calls: await parseCalls(readFileSync(file)), hasEnded: symptom === undefined };
+    return { calls: await parseCalls(readFileSync(file)), symptom };
   }
 
   keepCheck(path: string, scene: Scene): string {
@@ -321,8 +286,26 @@ ${`${quote(reboot)} "$@"`.trim()} ${quote(words)} <"$image/input" 3>/dev/null 4>
       tracer?.stop();
     });
     while (signalFamily('SIGKILL', this.#mark).length > 0) await new Promise((resolve) => setTimeout(resolve, POLL_MS));
-    if (code === 0 || end === 'enough') return undefined;
+    // A function of the module may end its own process. A key-value store that does so has cut the workload or the check short.
+    const hasFinished = code === 0 && (this.plan.store![role] !== undefined || this.#hasNoted('finished'));
+    // strace exits with an error of its own if a process ends while one of its calls is held.
+    const isTracersExit = tracer !== undefined && code === 1 && this.#hasNoted('finished');
+    if (hasFinished || isTracersExit || end === 'enough') return undefined;
+    if (this.#hasNoted('stuck'))
+      return {
+        kind: 'liveness',
+        message: 'a call of the store never finishes, and its process has nothing left to do',
+      };
     return this.#symptomOf(role, end === 'hangs' ? undefined : (signal ?? `code ${code}`));
+  }
+
+  /** The steps and notes of the last process. */
+  #steps(): string[] {
+    return readFileSync(join(this.folder, 'steps'), 'utf8').trim().split('\n');
+  }
+
+  #hasNoted(note: HostNote): boolean {
+    return this.#steps().includes(NOTE_PREFIX + note);
   }
 
   /** @param exit how the process ended; undefined if it hung */
@@ -330,7 +313,7 @@ ${`${quote(reboot)} "$@"`.trim()} ${quote(words)} <"$image/input" 3>/dev/null 4>
     const log = logTail(join(this.folder, 'log'));
     const told = (headline: string): string => [headline, ...(log === '' ? [] : quoted(log))].join('\n');
     const name = role === 'prepare' ? role : `the ${role}`;
-    const step = readFileSync(join(this.folder, 'steps'), 'utf8').trim().split('\n').at(-1);
+    const step = this.#steps().findLast((line) => !line.startsWith(NOTE_PREFIX));
     if (exit === undefined) {
       return {
         kind: 'liveness',
@@ -361,9 +344,10 @@ ${`${quote(reboot)} "$@"`.trim()} ${quote(words)} <"$image/input" 3>/dev/null 4>
       role,
       data: this.#root,
       setting,
-      seed: this.#seed,
+      seed: this.seed,
       idleMs,
-      load: this.#load,
+      load: scene?.load ?? this.load,
+      loadVersion: this.plan.loadVersion,
       isTraced: tracer !== undefined,
       made: debt.sent.map(lineOf).map(valueIn),
       owed: owed.map(valueIn),
@@ -395,7 +379,7 @@ ${`${quote(reboot)} "$@"`.trim()} ${quote(words)} <"$image/input" 3>/dev/null 4>
     return child;
   }
 
-  #mistake(message: string): VarveError {
+  mistake(message: string): VarveError {
     return new VarveError('INVALID_CONFIG', `target ${this.plan.file}: ${message}`);
   }
 }

@@ -1,5 +1,6 @@
 /** The program under test, a broker or a store, on plain directories. It either runs under strace, or is restarted on an image and checked. */
 import type { StoreRoles } from '../../harness/target/checks.js';
+import type { KeyValueLoad } from '../../harness/target/key-value.js';
 import type { TargetPromises } from '../../harness/target/target.js';
 import type { Played } from '../failover/player.js';
 import type { Round } from '../failover/schedule.js';
@@ -27,12 +28,16 @@ export interface SubjectPlan {
   readonly store: StoreRoles | undefined;
   readonly states: number;
   readonly fileSystem: 'ext4' | 'posix' | undefined;
+  /** `LOAD_VERSION`, or that of a saved image. */
+  readonly loadVersion: number;
 }
 
 /** The data of each node, and what the broker owes when it starts on it. */
 export interface Scene {
   readonly images: readonly Image[];
   readonly debt: Debt;
+  /** The writes of a key-value store that the debt refers to. */
+  readonly load?: KeyValueLoad | undefined;
   /** Whether the program must see a new boot id. */
   readonly hasRebooted?: boolean | undefined;
   /** The nodes that start, and accept a record, before the others do. In a recording, the others stay down. */
@@ -73,13 +78,17 @@ export interface Recording {
   readonly endMs: number;
   /** Why the load ended early. */
   readonly error: RunError | undefined;
+  /** Whether that error is only that a key-value store answered some writes with one. */
+  readonly isRefused?: boolean;
+  readonly load?: KeyValueLoad;
   readonly whyIncomplete: string | undefined;
   /** How many calls were held or failed. */
   readonly hits: number;
   readonly isStore?: boolean;
   /** What the schedule of a failover has done. */
   readonly played?: Played;
-  readonly warnings?: readonly string[];
+  /** A message for each node that was killed because it did not stop. */
+  readonly slowStops?: readonly string[];
 }
 
 export interface Subject {
@@ -93,22 +102,34 @@ export interface Subject {
   check(scene: Scene): Promise<Symptom | undefined>;
   /** Why, judging by the first recording, `check` could not notice a loss; undefined if it could. */
   whyBlind(first: Recording): Promise<string | undefined>;
-  /** Fits the load to what a first recording shows, and notes what it cannot reach. @returns whether to record again */
-  adapt?(first: Recording, notes: { readonly notTried: string[]; readonly warnings: string[] }): Promise<boolean>;
   /** Tries to find the stacks that these operations lack. */
   addStacks?(recording: Recording, operations: readonly Operation[]): Promise<void>;
-  /** The functions of the program that write or sync, and that neither the first recording nor a recovery reaches. */
-  unreachedFunctions?(first: Recording): Promise<string[]>;
+  /** The functions of the program that write or sync, and that neither the workload nor a recovery from `killed` reaches. */
+  unreachedFunctions?(killed: Scene): Promise<{ names: string[]; symptom?: Symptom | undefined }>;
   /** Saves a script beside a kept image, which runs the check on it and nothing else. @returns the command */
   keepCheck?(path: string, scene: Scene): string;
 }
 
-/** Discards a recording during which the clock was set, since its times give no order. @throws RunError of the kind `tool` */
-export async function recordInOrder(subject: Subject, script: Script): Promise<Recording> {
+/** Whether strace has made a call fail, after which the program may stop. */
+export function hasFailedCall({ script: { injection }, hits }: Recording): boolean {
+  return injection !== undefined && injection.holdMs === undefined && hits > 0;
+}
+
+export const isMapped = ({ disks }: Recording): boolean => disks.some(({ mapped }) => mapped.size > 0);
+
+/**
+ * Repeats a recording during which the clock was set, since its times give no order. One in which the target has failed by itself is kept,
+ * but gives no images.
+ * @throws RunError of the kind `tool`
+ */
+export async function recordInOrder(subject: Subject, script: Script, onRepeat: () => void): Promise<Recording> {
   for (let traces = 0; traces < TRACES_MAX; traces++) {
     const originMs = clockOriginMs();
     const recording = await subject.record(script);
     if (Math.abs(clockOriginMs() - originMs) <= CLOCK_STEP_MS_MAX) return recording;
+    if ((recording.error && !hasFailedCall(recording)) || recording.ledger.damaged !== undefined)
+      return { ...recording, whyIncomplete: "the machine's clock was set" };
+    onRepeat();
   }
   throw new RunError('tool', `the machine's clock was set during ${TRACES_MAX} traces in a row; stop what sets it`);
 }

@@ -37,6 +37,7 @@ function observerOf(ledger: Ledger): LoadObserver {
     read({ records }) {
       for (const [offset, identity] of records) ledger.read(identity, offset);
     },
+    delivered: ({ identity }) => ledger.served(identity),
     acking(identity) {
       const entry = entries.get(identity);
       if (entry) entry.settlingMs = Math.min(entry.settlingMs, Date.now());
@@ -118,5 +119,5 @@ export async function traceFailover(
   }
   const endMs = Date.now();
   await kill([...tracers.keys()]);
-  return { disks, ledger, readyMs, endMs, error, whyIncomplete, hits: 0, played: player, warnings: [...warnings] };
+  return { disks, ledger, readyMs, endMs, error, whyIncomplete, hits: 0, played: player, slowStops: [...warnings] };
 }

@@ -7,7 +7,7 @@ import type { Debt } from './ledger.js';
 export interface Symptom extends Failure {
   /** Whether a promised record is gone. */
   readonly isLoss?: boolean;
-  /** Whether it is gone from a node whose own files were not damaged. */
+  /** Whether a node shows it whose own files were not damaged, though those of another were. */
   readonly hasSpread?: boolean;
 }
 

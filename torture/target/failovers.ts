@@ -22,7 +22,7 @@ export async function kill(
 }
 
 export async function failover(arena: TargetArena, { forMs }: Strike): Promise<void> {
-  const { target, cluster, load, striker, history, count, notTried, schedule } = arena;
+  const { target, cluster, load, history, count, giveWay, schedule } = arena;
   const player = new Player(
     target,
     load,
@@ -56,9 +56,14 @@ export async function failover(arena: TargetArena, { forMs }: Strike): Promise<v
   arena.watch(player);
   await player.play(schedule);
   count('failover rounds', player.rounds.length);
-  for (const what of player.notTried) notTried(what);
+  for (const what of player.notTried) giveWay('weaker-failover', what);
   if (schedule.some(({ ending }) => ending.moment === 'tail' && ending.isLong))
-    notTried(`a leader that takes more than ${forMs / 1000} s to give up on its followers: raise --outage`);
-  if (player.whyNoMajority !== undefined)
-    striker.warnings.add(`a majority did not work without the other nodes: ${player.whyNoMajority}`);
+    giveWay(
+      'weaker-failover',
+      `a leader that takes more than ${forMs / 1000} s to give up on its followers: raise --outage`,
+    );
+  if (player.whyNoMajority === undefined) return;
+  // All nodes run again. If one is still stuck, the load must not be what frees it.
+  if (!load.isQueue && load.losses.windowMs({ kind: 'other', nodes: 1 }) === 0) await load.readAll();
+  giveWay('no-majority', `a majority did not work without the other nodes: ${player.whyNoMajority}`);
 }

@@ -7,6 +7,7 @@ import type { TargetCluster } from '../../harness/target/target-cluster.js';
 import type { TargetLoad } from '../../harness/target/target-load.js';
 import { ALONE_MS, type Played } from '../failover/player.js';
 import type { Round } from '../failover/schedule.js';
+import type { Yielding } from '../outcome/concessions.js';
 import { type BasicArena, faulted, type Nemesis } from '../processes/arena.js';
 import { DISK_NEMESES } from '../processes/disk-nemeses.js';
 import { bothWays, NETWORK_NEMESES, others } from '../processes/network-nemeses.js';
@@ -28,8 +29,7 @@ export interface TargetArena extends BasicArena {
   readonly load: TargetLoad;
   readonly striker: Striker;
   readonly round: TargetStrike['round'];
-  /** Reports what the fault, although it struck, did not test. */
-  readonly notTried: (what: string) => void;
+  readonly giveWay: (name: Yielding, detail: string) => void;
   /** The rounds of a failover; none for any other fault. */
   readonly schedule: readonly Round[];
   /** Keeps what a failover plays for the report. */
@@ -72,7 +72,7 @@ export const TARGET_NEMESES: Readonly<Record<LiveFault, TargetNemesis>> = {
     cutsLinks: true,
     strike: async (arena, strike) => {
       if (!(await dropsPackets(arena, () => failover(arena, strike))))
-        arena.notTried('a deposed leader: no packet was dropped');
+        arena.giveWay('weaker-fault', 'a deposed leader: no packet was dropped');
     },
   },
   'lone-leader': {
@@ -152,7 +152,7 @@ export const TARGET_NEMESES: Readonly<Record<LiveFault, TargetNemesis>> = {
         const { failedSends } = arena.load;
         await DISK_NEMESES.full.strike(arena, strike);
         if (arena.load.failedSends === failedSends)
-          arena.notTried('a send that fails for lack of space: none did on the full disk');
+          arena.giveWay('weaker-fault', 'a send that fails for lack of space: none did on the full disk');
         await kill(arena, strike.nodes);
       });
       arena.target.start(strike.nodes);
@@ -177,7 +177,7 @@ function partition(name: 'split' | 'one-way' | 'bridge'): TargetNemesis {
     strike: async (arena, strike) => {
       if (await dropsPackets(arena, () => NETWORK_NEMESES[name].strike(arena, strike))) return;
       // A bridge may cut only the link between two followers, which many protocols do not use.
-      if (name === 'bridge') arena.notTried('a bridge that cuts a link in use: no packet was dropped');
+      if (name === 'bridge') arena.giveWay('weaker-fault', 'a bridge that cuts a link in use: no packet was dropped');
       else arena.notApplied('no packet was dropped: the nodes must reach each other at node.host, within the outage');
     },
   };

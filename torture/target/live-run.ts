@@ -7,12 +7,22 @@ import { TargetCluster } from '../../harness/target/target-cluster.js';
 import { VarveError } from '../../src/errors/errors.js';
 import { writeTimeline } from '../outcome/timeline-page.js';
 import type { TargetStrike } from './faults.js';
+import { withOwnMounts } from './own-mounts.js';
 import { needsOf, replayLineOf, type TargetPlan } from './plan.js';
-import { targetExitCode, targetText } from './report.js';
+import { targetText } from './report.js';
 import { Trial, type TrialResult } from './trial.js';
+import { verdictOf } from './verdict.js';
 
 /** @throws VarveError INVALID_CONFIG for a mistake in the module, or a broker that does not work before the first fault */
-export async function runLive(
+export function runLive(
+  ...[plan, seed, planned, savedIn, onProgress]: Parameters<typeof runLiveHere>
+): Promise<TrialResult> {
+  if (!needsOf(plan.faults).hasDisks) return runLiveHere(plan, seed, planned, savedIn, onProgress);
+  return withOwnMounts('runLive', [plan, seed, planned, savedIn], onProgress);
+}
+
+/** Like `runLive`, in this process and its mount namespace. */
+export async function runLiveHere(
   plan: TargetPlan,
   seed: number,
   planned: readonly TargetStrike[],
@@ -37,8 +47,8 @@ export async function runLive(
         `${error.message}\n(${save(folder, onDisks, savedIn) ?? `logs are in ${savedIn}`})`,
       );
     });
-    const report = { setting, seed, replay: replayLineOf(plan, seed), skipped: [], ...result };
-    const isFailed = targetExitCode(report) !== 0;
+    const report = { setting, seed, replay: replayLineOf(plan, seed), ...result };
+    const isFailed = verdictOf(report).exitCode !== 0;
     if (!isFailed && !keep) return report;
     const story = { title: `varve torture --target ${file}`, isFailed, text: targetText(report) };
     const problem = save(folder, onDisks, savedIn, () => writeTimeline(folder, story, report, trial.timeline.data));

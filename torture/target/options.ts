@@ -81,6 +81,8 @@ export interface TargetReport {
   readonly notTried?: readonly string[];
   /** Findings that do not fail the run. */
   readonly warnings?: readonly string[];
+  /** Where the run gave way although it may pass, each with the reason why that hides no loss. The verdict's line names them. */
+  readonly concessions?: readonly { readonly what: string; readonly why: string }[];
   /** Anomalies that the setting's promises permit. */
   readonly permitted: readonly Permitted[];
   /** Where the run was saved. */

@@ -2,8 +2,9 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { Cleanup } from '../../harness/cleanup.js';
 import { whyNoPackets } from '../../harness/cluster/packet-network.js';
+import { LOAD_VERSION } from '../../harness/identified-value.js';
 import { outputPath } from '../../harness/output-paths.js';
-import { whyNoLoopDevices } from '../../harness/power/power-supply.js';
+import { whyNoPowerCut } from '../../harness/power/powered-disk.js';
 import type { StoreRoles } from '../../harness/target/checks.js';
 import { TARGET_PATIENCE_MS } from '../../harness/target/target-cluster.js';
 import { describeTarget } from '../../harness/target/target-module.js';
@@ -13,6 +14,7 @@ import { named, parseChoice } from '../../src/input/values.js';
 import { ATTACK_DEFAULTS } from '../processes/plan.js';
 import { aboutFault, isFailover, isLive, type LiveFault, TARGET_FAULTS, TARGET_NEMESES } from './faults.js';
 import type { TargetFault, TargetOptions, TargetReport, TargetStage } from './options.js';
+import { withOwnMounts } from './own-mounts.js';
 import { STATES, whyPointless } from '../states/stages.js';
 import { whyNoTrace } from '../trace/strace.js';
 
@@ -20,9 +22,16 @@ import { whyNoTrace } from '../trace/strace.js';
 const NEVER_TRIED = {
   anywhere: 'read errors, clock jumps, a restart between a failed fsync and a power cut',
   alone: ', damaged files',
+  onBrokers: 'values of more than 10 kB',
   inClusters: 'membership changes',
 };
 const STORE_FAULTS: readonly TargetFault[] = ['hold-fsync', 'fail-fsync', 'fail-write', 'crash-states'];
+
+/** The faults of a default run. Only the key-value workload has a load with large values. */
+function faultsFor(store: StoreRoles | undefined): readonly TargetFault[] {
+  if (store === undefined) return TARGET_FAULTS.filter((fault) => fault !== 'large-values');
+  return store.workload === undefined ? [...STORE_FAULTS, 'large-values'] : STORE_FAULTS;
+}
 
 export interface TargetPlan {
   readonly file: string;
@@ -40,6 +49,7 @@ export interface TargetPlan {
   readonly unavailable: TargetReport['skipped'];
   readonly states: number;
   readonly fileSystem: TargetOptions['fileSystem'];
+  readonly loadVersion: number;
   readonly accept: readonly string[];
   readonly keepGoing: boolean;
   readonly strikes: number;
@@ -56,14 +66,15 @@ export async function planTarget(file: string, options: TargetOptions): Promise<
   const { outageMs, keep = false, states = STATES, fileSystem, accept = [], keepGoing = false } = options;
   const out = outputPath('--out', options.out ?? 'varve-torture', 'folder');
   const { nodes, settings, store } = await describeTarget(file, patienceMs);
-  const all = store ? STORE_FAULTS : TARGET_FAULTS;
+  const all = faultsFor(store);
   const { only = all } = options;
   const names = Object.keys(settings);
   const setting = named('setting', () => parseChoice(options.setting ?? names[0]!, names));
   const promises = settings[setting]!;
-  const pointless = reasonsOf(only, (fault) =>
-    all.includes(fault) ? whyInapplicable(fault, nodes, promises) : 'it needs a broker, and the target is a store',
-  );
+  const pointless = reasonsOf(only, (fault) => {
+    if (all.includes(fault)) return whyInapplicable(fault, nodes, promises);
+    return fault === 'large-values' ? 'it needs a key-value store' : 'it needs a broker, and the target is a store';
+  });
   const unavailable = await unavailableOf(only.filter((name) => !pointless.some(({ fault }) => fault === name)));
   const skipped = [...pointless, ...unavailable];
   const possible = only.filter((name) => !skipped.some(({ fault }) => fault === name));
@@ -74,6 +85,7 @@ export async function planTarget(file: string, options: TargetOptions): Promise<
     ...leftOut.filter((name) => !isLive(name)).map((name) => `${aboutFault(name)} (${name})`),
     ...(leftOut.some(isLive) ? [leftOut.filter(isLive).join(', ')] : []),
     nodes > 1 ? `${NEVER_TRIED.anywhere}; ${NEVER_TRIED.inClusters}` : NEVER_TRIED.anywhere + NEVER_TRIED.alone,
+    ...(store ? [] : [NEVER_TRIED.onBrokers]),
     ...(fileSystem === 'ext4' ? ['crash states that only other file systems than ext4 can leave'] : []),
   ];
   const strikes = faults.length === 0 ? 0 : (options.strikes ?? faults.length);
@@ -90,6 +102,7 @@ export async function planTarget(file: string, options: TargetOptions): Promise<
     unavailable,
     states,
     fileSystem,
+    loadVersion: LOAD_VERSION,
     accept,
     keepGoing,
     strikes,
@@ -124,23 +137,31 @@ function whyInapplicable(fault: TargetFault, nodes: number, promises: TargetProm
   return nodes < nodesMin ? 'the target has too few nodes' : undefined;
 }
 
+async function whyNoDisks(): Promise<string | undefined> {
+  // Without root, the probe answers at once and mounts nothing.
+  if (process.getuid?.() !== 0) return whyNoPowerCut();
+  return withOwnMounts('whyNoDisks', []).catch(({ message }: Error) => `mount namespaces do not work here: ${message}`);
+}
+
+async function whyNoNetwork(): Promise<string | undefined> {
+  const cleanup = new Cleanup();
+  const why = whyNoPackets();
+  // Yield briefly: a Ctrl-C makes the synchronous probe above fail, and must reach the cleanup's signal handler.
+  if (why !== undefined) await delay(10);
+  await cleanup.finish();
+  return why;
+}
+
 async function unavailableOf(faults: readonly TargetFault[]): Promise<TargetReport['skipped']> {
   const { hasDisks, hasNetwork } = needsOf(faults.filter(isLive));
-  const cleanup = new Cleanup();
-  try {
-    const network = hasNetwork ? whyNoPackets() : undefined;
-    // Yield briefly: a Ctrl-C makes the synchronous probe above fail, and must reach the cleanup's signal handler.
-    if (network !== undefined) await delay(10);
-    const disks = hasDisks ? await whyNoLoopDevices(cleanup.folder(), cleanup) : undefined;
-    const trace = faults.every(isLive) ? undefined : whyNoTrace();
-    return reasonsOf(faults, (fault) => {
-      if (!isLive(fault)) return trace;
-      const { needsDisks, cutsLinks } = TARGET_NEMESES[fault];
-      return (needsDisks && disks) || (cutsLinks && network);
-    });
-  } finally {
-    await cleanup.finish();
-  }
+  const network = hasNetwork ? await whyNoNetwork() : undefined;
+  const disks = hasDisks ? await whyNoDisks() : undefined;
+  const trace = faults.every(isLive) ? undefined : whyNoTrace();
+  return reasonsOf(faults, (fault) => {
+    if (!isLive(fault)) return trace;
+    const { needsDisks, cutsLinks } = TARGET_NEMESES[fault];
+    return (needsDisks && disks) || (cutsLinks && network);
+  });
 }
 
 export function replayLineOf(plan: TargetPlan, seed: number): string {
@@ -149,7 +170,7 @@ export function replayLineOf(plan: TargetPlan, seed: number): string {
     `npx varve torture --target ${shellWord(file)} --setting ${setting} --seed ${seed}`,
     ...(plan.store ? [] : [`--records ${records}`]),
     ...(strikes > 0 ? [`--strikes ${strikes}`] : []),
-    ...(stages.length + faults.length > 0 && !(plan.store && stages.length === STORE_FAULTS.length)
+    ...(stages.length + faults.length > 0 && !(plan.store && stages.length === faultsFor(plan.store).length)
       ? [`--only ${[...stages, ...faults].join()}`]
       : []),
     ...(outageMs === undefined ? [] : [`--outage ${outageMs / 1000}s`]),

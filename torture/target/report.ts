@@ -1,16 +1,11 @@
 /** The printed report of a run on a target. */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { gravestExitCode } from '../../harness/exit-codes.js';
 import { duration, whole } from '../../harness/report/format.js';
 import { printableLines } from '../../src/input/terminal-text.js';
-import { headline, PASSED } from '../outcome/outcome.js';
 import { happeningsOf } from '../processes/report.js';
 import type { TargetReport } from './options.js';
-
-export function targetExitCode({ failure, inconclusive = [] }: TargetReport): number {
-  return gravestExitCode([failure?.kind, inconclusive.length > 0 ? 'inconclusive' : undefined]);
-}
+import { verdictOf } from './verdict.js';
 
 function byReason(label: string, faults: TargetReport['skipped']): string[] {
   return [...new Set(faults.map(({ reason }) => reason))].map((reason) => {
@@ -24,7 +19,7 @@ function byReason(label: string, faults: TargetReport['skipped']): string[] {
  * goes to a file in `out`.
  */
 export function filedText(report: TargetReport, out: string): string {
-  if (targetExitCode(report) !== 0 || !report.notTried?.length) return targetText(report);
+  if (verdictOf(report).exitCode !== 0 || !report.notTried?.length) return targetText(report);
   // The file goes beside the run's folder, not into it, since that folder may hold the evidence of an earlier failure with the same seed.
   const file = join(out, `target-${report.setting}-${report.seed}.txt`);
   try {
@@ -57,7 +52,7 @@ export function targetText(report: TargetReport): string {
     ...(failure || sites.length === 0 ? [] : [`call sites: ${sites.join(', ')}`]),
     ...byReason(
       'skipped',
-      skipped.filter((one) => !inconclusive.includes(one)),
+      skipped.filter((one) => !inconclusive.some(({ fault, reason }) => fault === one.fault && reason === one.reason)),
     ),
     ...(failure ? [] : notTried.map((what) => `not tried: ${what}`)),
     ...warnings.map((warning) => `warning: ${warning}`),
@@ -65,11 +60,8 @@ export function targetText(report: TargetReport): string {
     ...byReason('inconclusive', inconclusive),
     ...(folder === undefined ? [] : [`saved in ${folder}`]),
   ];
-  const passed = accepted.length > 0 ? 'passed, apart from the accepted findings' : PASSED;
-  const verdict = inconclusive.length > 0 ? 'INCONCLUSIVE: nothing failed, but not every promise was tested' : passed;
-  if (failure === undefined) return printableLines([...summary, verdict].join('\n'));
+  const { line } = verdictOf(report);
+  if (failure === undefined) return printableLines([...summary, line].join('\n'));
   const advice = '         the seed fixes the faults but not the timing: add --repeat 20 to run it until it fails';
-  return printableLines(
-    [headline(failure.kind), `replay   ${replay}`, advice, '', failure.message, '', ...summary].join('\n'),
-  );
+  return printableLines([line, `replay   ${replay}`, advice, '', failure.message, '', ...summary].join('\n'));
 }

@@ -2,9 +2,10 @@
 import { existsSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { shrinkSchedule } from '../failover/shrink.js';
+import { Concessions } from '../outcome/concessions.js';
 import { Findings } from '../outcome/findings.js';
 import { gapsOf } from './coverage.js';
-import { isFailover, strikesOf, type TargetStrike } from './faults.js';
+import { isFailover, strikesOf, TARGET_FAULTS, type TargetStrike } from './faults.js';
 import { runLive } from './live-run.js';
 import type { TargetReport } from './options.js';
 import { replayLineOf, type TargetPlan } from './plan.js';
@@ -13,19 +14,29 @@ import { runStages } from '../states/stages.js';
 
 /** Records per second between failovers. More would only slow each restart down. */
 const FAILOVER_RECORDS_MAX = 100;
+/** While a stall is shrunk, a wait counts as one after this many times the longest that had ended. */
+const STALL = { factor: 2, msMin: 15_000 };
 const ENDED = 'an anomaly ended the run';
 
-/** @throws VarveError INVALID_CONFIG for a mistake in the module, or a broker that does not work before the first fault */
+/**
+ * @param onFound gets a finding at once, if the run goes on after it
+ * @throws VarveError INVALID_CONFIG for a mistake in the module, or a broker that does not work before the first fault
+ */
 export async function runTarget(
   plan: TargetPlan,
   seed: number,
   onProgress: (text: string) => void,
+  onFound: (text: string) => void = () => {},
 ): Promise<TargetReport> {
   const beganMs = performance.now();
   const { setting, stages, faults, skipped, notTried } = plan;
   const savedIn = join(plan.out, `target-${setting}-${seed}`);
-  const parts: Partial<TargetReport>[] = [{ skipped, notTried }];
-  const findings = new Findings(plan.accept, plan.keepGoing);
+  const planning = new Concessions(TARGET_FAULTS[0]!);
+  for (const what of notTried) planning.note('not-chosen', what);
+  const parts: Partial<TargetReport>[] = [{ skipped }];
+  const findings = new Findings(plan.accept, plan.keepGoing, ({ name, message }) => {
+    if (plan.keepGoing) onFound(`found ${name}: ${message}`);
+  });
   const drawn = strikesOf(seed, faults, plan.nodes, plan.strikes);
   const failovers = drawn
     .filter(({ fault }) => isFailover(fault))
@@ -33,7 +44,7 @@ export async function runTarget(
   const strikes = [...failovers, ...drawn.filter(({ fault }) => !isFailover(fault))];
   const planned = strikes.map(({ fault }) => fault);
   const unplanned = faults.filter((fault) => !planned.includes(fault));
-  if (unplanned.length > 0) parts.push({ notTried: [`${unplanned.join(', ')}: raise --strikes`] });
+  if (unplanned.length > 0) planning.note('budget', `${unplanned.join(', ')}: raise --strikes`);
   let struck = 0;
   // After a finding, the remaining faults strike a new cluster.
   const strikeUntil = async (end: number, livePlan: TargetPlan, folder: string): Promise<void> => {
@@ -42,6 +53,10 @@ export async function runTarget(
       if (live.failure !== undefined) {
         const isKnown = live.names.every((name) => findings.accepts(name) || findings.has(name));
         const strike = strikes[struck + live.struck - 1];
+        if (!isKnown && live.played)
+          onFound(
+            `found ${live.names.join(', ')}, and shrinking its schedule: ${live.failure.message.split('\n\n')[0]}`,
+          );
         const message = isKnown
           ? live.failure.message
           : await shortestMessage(livePlan, seed, strike, live, into, onProgress);
@@ -65,12 +80,13 @@ export async function runTarget(
       return void parts.push({ skipped: stages.map((fault) => ({ fault, reason: `${ENDED} early` })) });
     const traced = stages.length > 0 ? await runStages(plan, stages, seed, findings, savedIn, onProgress) : undefined;
     const untraceable = traced?.untraceable ?? [];
-    parts.push(traced ?? {}, { skipped: untraceable });
+    parts.push(traced ?? {});
     await strikeUntil(strikes.length, plan, savedIn);
-    const hasTried = struck > 0 || stages.length > (traced?.skipped.length ?? 0);
+    const hasTried = struck > 0 || stages.length > (traced?.skipped.length ?? 0) - untraceable.length;
     const gaps = hasTried ? gapsOf(plan, untraceable, planned) : [...skipped, ...(traced?.skipped ?? [])];
-    parts.push({ inconclusive: gaps });
+    for (const { fault, reason } of gaps) planning.note('not-available', reason, fault);
   });
+  parts.unshift(planning.report);
   for (const fault of new Set(planned.slice(struck))) {
     const when = planned.indexOf(fault) < struck ? 'before its remaining strikes' : 'early';
     parts.push({ skipped: [{ fault, reason: `${ENDED} ${when}` }] });
@@ -96,6 +112,7 @@ export async function runTarget(
     inconclusive: parts.flatMap((part) => part.inconclusive ?? []),
     notTried: [...new Set(parts.flatMap((part) => part.notTried ?? []))],
     warnings: parts.flatMap((part) => part.warnings ?? []),
+    concessions: parts.flatMap((part) => part.concessions ?? []),
     permitted: parts.flatMap((part) => part.permitted ?? []),
     ...(isSaved && { folder: savedIn }),
     findings: findings.all,
@@ -108,7 +125,7 @@ async function shortestMessage(
   plan: TargetPlan,
   seed: number,
   strike: TargetStrike | undefined,
-  { played, failure, names }: TrialResult,
+  { played, failure, names, longestWaitMs }: TrialResult,
   savedIn: string,
   onProgress: (text: string) => void,
 ): Promise<string> {
@@ -120,8 +137,10 @@ async function shortestMessage(
     again?.played !== undefined &&
     again.failure?.kind === failure!.kind &&
     again.names.some((name) => names.includes(name));
-  // Only anomalies and crashes are shrunk. With a cluster that hangs, each attempt would have to wait for the full time-out.
-  const failed = failure!.kind === 'correctness' || failure!.kind === 'crash' ? played.rounds : [];
+  const failed = failure!.kind === 'tool' ? [] : played.rounds;
+  // Each attempt that stalls waits out its patience. So that is shortened, as far as the waits that ended in the first run allow.
+  const enoughMs = Math.ceil(Math.max(STALL.msMin, STALL.factor * longestWaitMs) / 1000) * 1000;
+  const patienceMs = failure!.kind === 'liveness' ? Math.min(plan.patienceMs, enoughMs) : plan.patienceMs;
   await shrinkSchedule(
     failed.map(({ round }) => round),
     async (schedule) => {
@@ -129,7 +148,9 @@ async function shortestMessage(
       let again: TrialResult | undefined;
       await replacing(folder, async () => {
         // Errors of a replay are ignored, so that a cluster that fails to start this time does not hide the original finding.
-        again = await runLive(plan, seed, [{ ...strike, schedule }], folder, () => {}).catch(() => undefined);
+        again = await runLive({ ...plan, patienceMs }, seed, [{ ...strike, schedule }], folder, () => {}).catch(
+          () => undefined,
+        );
         if (!failsAlike(again)) rmSync(folder, { recursive: true, force: true });
       });
       if (!failsAlike(again)) return undefined;

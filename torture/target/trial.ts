@@ -13,10 +13,11 @@ import { VarveError } from '../../src/errors/errors.js';
 import type { Permitted } from '../checker/anomaly.js';
 import { checkHistoryFile, checkHistoryStream } from '../checker/history-file.js';
 import type { Operation } from '../checker/operation.js';
-import { type Played, stepLines } from '../failover/player.js';
+import { lastLogLines, type Played, stepLines } from '../failover/player.js';
 import { generateSchedule } from '../failover/schedule.js';
 import { eventsOf, type StoryEvent, storyLines } from '../failover/story.js';
 import { causedBy, type Failure, failureOf, whyOutOfSpace } from '../outcome/blame.js';
+import { Concessions } from '../outcome/concessions.js';
 import { Timeline } from '../outcome/timeline.js';
 import { HistoryRecorder } from '../processes/load/history-recorder.js';
 import { describeStrike } from '../processes/plan.js';
@@ -35,13 +36,15 @@ const AUDIT = { ms: 15_000, share: 0.25 } as const;
 /** A server that has not stopped after this long may be waiting for its clients to leave. */
 const DRAIN_MS = 2000;
 
-export interface TrialResult extends Omit<TargetReport, 'setting' | 'seed' | 'replay' | 'skipped'> {
+export interface TrialResult extends Omit<TargetReport, 'setting' | 'seed' | 'replay'> {
   /** How many of the faults began. */
   readonly struck: number;
   /** The names of the findings that make up the failure. */
   readonly names: readonly string[];
   /** What the last fault played, if it was a failover. */
   readonly played: Played | undefined;
+  /** The longest wait for the broker that has ended in time. */
+  readonly longestWaitMs: number;
 }
 
 export class Trial {
@@ -56,8 +59,8 @@ export class Trial {
   readonly #lineTimes: number[] = [];
   readonly #sendLines = new Map<string, number>();
   readonly #happened: Record<string, number> = {};
-  readonly #inconclusive: { fault: LiveFault; reason: string }[] = [];
-  readonly #notTried = new Set<string>();
+  /** Each strike names its fault before anything is noted. */
+  readonly #concessions = new Concessions<LiveFault>('kill');
   readonly #striker: Striker;
   /** The faults that have begun. */
   readonly #struck: (TargetStrike & { readonly atMs: number })[] = [];
@@ -109,9 +112,15 @@ export class Trial {
       if (kind !== 'correctness' || this.#names.size === 0) this.#names.add(`${this.#lastFault}:${kind}`);
     const message = [...failures.map((failure) => failure.message), ...this.#story()].join('\n');
     if ((this.#isCutShort || this.#struck.length < strikes.length) && error === undefined && failures.length === 0) {
-      this.#doubt('acknowledged records were missing after it, and returned later: a longer --patience may help');
+      this.#concessions.note(
+        'returned-records',
+        'acknowledged records were missing after it, and returned later: a longer --patience may help',
+      );
     }
+    for (const what of this.#load.isQueue ? this.#queue.notTried : []) this.#concessions.note('weaker-fault', what);
+    for (const warning of this.#striker.warnings) this.#concessions.note('unproven-files', warning);
     return {
+      ...this.#concessions.report,
       tookMs: this.timeline.data.endMs,
       acknowledged: this.#load.acknowledged.size,
       ...(this.#lost !== undefined && { lost: this.#lost }),
@@ -119,9 +128,7 @@ export class Trial {
       struck: this.#struck.length,
       names: [...this.#names],
       played: this.#played,
-      inconclusive: this.#inconclusive,
-      notTried: [...this.#notTried, ...(this.#load.isQueue ? this.#queue.notTried : [])],
-      warnings: [...this.#striker.warnings],
+      longestWaitMs: this.#cluster.longestWaitMs,
       permitted: this.#permitted,
       ...(failures[0] && { failure: { kind: failures[0].kind, message } }),
     };
@@ -187,10 +194,14 @@ export class Trial {
   async #strike(strike: TargetStrike): Promise<void> {
     const { fault, nodes, restMs } = strike;
     const nemesis = TARGET_NEMESES[fault];
+    this.#concessions.fault = fault;
     const windowMs = this.#load.losses.windowMs({ kind: nemesis.crash ?? 'other', nodes: nodes.length });
     if (windowMs > WINDOW_MS_MAX) {
       const what = Number.isFinite(windowMs) ? `the last ${windowMs / 1000} s` : 'anything';
-      this.#notTried.add(`whether recent records survive ${fault}, which the setting permits to lose ${what}`);
+      this.#concessions.note(
+        'weaker-fault',
+        `whether recent records survive ${fault}, which the setting permits to lose ${what}`,
+      );
     }
     await this.#striker.expose(nemesis.crash ?? 'other', nodes, restMs);
     this.#struck.push({ ...strike, atMs: performance.now() });
@@ -208,8 +219,14 @@ export class Trial {
 
   async #audit(): Promise<void> {
     const beganMs = performance.now();
-    if (!this.#load.isQueue && this.#auditMs > AUDIT.ms + AUDIT.share * (beganMs - this.#lineTimes[0]!)) {
-      this.#notTried.add('which fault caused each loss: the log was too long to read after every one');
+    // Without a reading in between, a later fault that may lose records would excuse what an earlier one has lost.
+    const mayExcuse = this.#load.losses.windowMs({ kind: 'power-cut', nodes: this.#cluster.nodeIds.length }) > 0;
+    const isTooLong = this.#auditMs > AUDIT.ms + AUDIT.share * (beganMs - this.#lineTimes[0]!);
+    if (!this.#load.isQueue && !mayExcuse && isTooLong) {
+      this.#concessions.note(
+        'skipped-audit',
+        'which fault caused each loss: the log was too long to read after every one',
+      );
       return;
     }
     await this.#load.audit();
@@ -249,7 +266,7 @@ export class Trial {
       history: this.#history,
       count: (what, times = 1) => this.#count(what, times),
       notApplied: (reason) => this.#doubt(reason),
-      notTried: (what) => void this.#notTried.add(what),
+      giveWay: (name, detail) => this.#concessions.note(name, detail),
       schedule: schedule ?? (isFailover(fault) ? generateSchedule(fault, target.nodeIds.length, seed).rounds : []),
       watch: (played) => {
         this.#played = played;
@@ -274,7 +291,7 @@ export class Trial {
     if (warning === undefined) return;
     const away = cluster.nodeIds.filter((other) => !cluster.node(other).isRunning);
     this.#history.add({ op: 'fault', fault: 'kill', nodes: away, begin: Math.min(deadlineMs, performance.now()) });
-    this.#striker.warnings.add(warning);
+    this.#concessions.note('slow-stop', warning);
     this.#count('kills', 1);
     // The caller counts every stop as a clean restart. This stop ended in a kill, so one is subtracted.
     this.#count('clean restarts', -1);
@@ -286,7 +303,7 @@ export class Trial {
 
   /** Marks the current fault as inconclusive. */
   #doubt(reason: string): undefined {
-    this.#inconclusive.push({ fault: this.#struck.at(-1)!.fault, reason });
+    return this.#concessions.note('missed-fault', reason);
   }
 
   #blame(error: unknown): Failure | undefined {
@@ -294,7 +311,8 @@ export class Trial {
     if (error instanceof OutOfReach) return this.#doubt(error.message);
     if (!(error instanceof VarveError) || !['TIMEOUT', 'CLOSED'].includes(error.code)) return failureOf(error);
     const kind = error.code === 'TIMEOUT' ? 'liveness' : 'crash';
-    return causedBy(whyOutOfSpace(this.#folder), { kind, message: error.message });
+    const message = kind === 'liveness' ? `${error.message}\n${lastLogLines(this.#cluster)}` : error.message;
+    return causedBy(whyOutOfSpace(this.#folder), { kind, message });
   }
 
   async #judge(): Promise<Failure | undefined> {

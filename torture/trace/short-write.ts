@@ -32,13 +32,15 @@ export class ShortWrite {
     this.#injection = injection;
   }
 
-  began(thread: number, name: string): void {
-    if (!this.#injection.calls.includes(name)) return;
+  /** @returns whether this is the chosen write */
+  began(thread: number, name: string): boolean {
+    if (!this.#injection.calls.includes(name)) return false;
     this.#counts.set(thread, (this.#counts.get(thread) ?? 0) + 1);
-    if (this.#state !== 'waiting' || this.#counts.get(thread) !== Number(this.#injection.when)) return;
+    if (this.#state !== 'waiting' || this.#counts.get(thread) !== Number(this.#injection.when)) return false;
     this.#thread = thread;
     this.#state = 'limited';
     this.#setLimit(limitFor(statSync(this.#injection.paths![0]!, { throwIfNoEntry: false })?.size ?? 0));
+    return true;
   }
 
   lift(): void {

@@ -38,7 +38,13 @@ export interface Injection {
 
 /** The question mark lets strace accept a call that this architecture lacks. */
 const setOf = (calls: readonly string[]): string => calls.map((name) => `?${name}`).join();
-const DENIAL = `inject=${setOf(DENIED_CALLS)}:error=ENOSYS`;
+export const DENIAL = `inject=${setOf(DENIED_CALLS)}:error=ENOSYS`;
+
+/** The expression that holds or fails calls. */
+export function expressionOf({ calls, holdMs, error, when = '1+' }: Injection): string {
+  const effect = holdMs === undefined ? `error=${error ?? 'EIO'}` : `delay_enter=${holdMs * 1000}`;
+  return `inject=${setOf(calls)}:${effect}:when=${when}`;
+}
 
 /** The words that precede the traced program's command line. @param hasData whether to record the bytes of each write */
 export function straceCommand(file: string, injection?: Injection, hasData = true): string[] {
@@ -55,11 +61,7 @@ export function straceCommand(file: string, injection?: Injection, hasData = tru
     expressions.push(
       `inject=${setOf(injection.calls)}:delay_enter=${HELD_WRITE_MS * 1000}:when=${nth}..${nth + HELD_WRITES - 1}`,
     );
-  } else if (injection !== undefined) {
-    const { calls, holdMs, error = 'EIO', when = '1+' } = injection;
-    const effect = holdMs === undefined ? `error=${error}` : `delay_enter=${holdMs * 1000}`;
-    expressions.push(`inject=${setOf(calls)}:${effect}:when=${when}`);
-  }
+  } else if (injection !== undefined) expressions.push(expressionOf(injection));
   const flags = [...FORMAT, '-s', `${hasData ? WRITE_BYTES_MAX : 0}`, '-o', file];
   // The threads of a pool reach the count one after another. Several failures in a row would hide a single retry.
   const hasOneThread = injection?.hasOneThread ?? (injection?.when !== undefined && injection.holdMs === undefined);

@@ -130,7 +130,8 @@ export class Tracer {
         const { hit, sync, mapped, from, to, thread, write, tooLarge } = groups!;
         const path = pathOf(mapped);
         if (hit) this.hits++;
-        if (write) this.#shortWrite?.began(Number(thread), write);
+        // The limit counts as a hit by itself, since strace can exit before it marks the write that a program stops at.
+        if (write && this.#shortWrite?.began(Number(thread), write)) this.hits++;
         if (tooLarge) this.#shortWrite?.lift();
         if (sync) hasSynced = true;
         if (!this.#isFiltered && path.startsWith(`${this.#place.root}/`) && !isVolatile(path))

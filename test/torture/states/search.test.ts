@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 import { seeded } from '../../../torture/images/random.js';
+import { Concessions } from '../../../torture/outcome/concessions.js';
 import { Findings } from '../../../torture/outcome/findings.js';
 import { allowedLosses } from '../../../torture/states/allowed-states.js';
 import { chooseStates, classesOf, cutsOf } from '../../../torture/states/choice.js';
@@ -55,7 +56,7 @@ async function search(program, states: number, broken?: string) {
     },
   };
   const findings = new Findings([], true);
-  const trials = new Trials(subject, findings, out, () => {});
+  const trials = new Trials(subject, findings, new Concessions('crash-states'), out, () => {});
   const recording = recordingOf(program);
   await new Explorer({ trials, subject, random: seeded(1) }).explore({ fault: 'crash-states', recording }, 0, states);
   return { built, findings: findings.all };

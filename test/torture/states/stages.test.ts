@@ -106,6 +106,33 @@ test.concurrent.for([
   expect(targetText(report)).toMatch(text);
 });
 
+test('a stall in a failover is reported at once, and then shrunk, with the log of each node', {
+  timeout: 600_000,
+}, async () => {
+  const file = join(out, 'stalling.mjs');
+  // From its second start on, node 1 only complains.
+  const script =
+    'echo >>$0/starts; test $1 != 1 || test $(wc -l <$0/starts) -lt 2 || { echo stuck; exec sleep 1000; }; cd $2; shift 2; exec "$@"';
+  writeFileSync(
+    file,
+    `import target from ${JSON.stringify(join(PLANTED, 'raft-target.mjs'))};
+    export default { ...target, command: (it) => ['sh', '-c', '${script}', it.node.data, it.node.id, ${JSON.stringify(PLANTED)}, ...target.command(it)] };`,
+  );
+  const { code, stdout, stderr } = await torture(
+    file,
+    'raft',
+    '--only',
+    'stop-all',
+    '--outage',
+    '1ms',
+    '--patience',
+    '8s',
+  );
+  expect(stderr).toMatch(/found stop-all:liveness, and shrinking.*log of node 1\n +\| stuck/s);
+  expect(stdout).toMatch(/log of node 1\n +\| stuck.*log of node 3.*shrunk from \d+ steps/s);
+  expect(code).toBe(11);
+});
+
 test('the guide has the numbers of planted bugs', () => {
   const guide = readFileSync(join(import.meta.dirname, '../../../docs/guides/crash-states.md'), 'utf8');
   for (const bugs of [BUGS, REPLICATION_BUGS]) expect(guide).toContain(` ${Object.keys(bugs).length} bugs `);

@@ -1,14 +1,18 @@
 // The key-value workload and its check: on stores in memory, on one in another process, and fitted to what a store needs.
+import { createHash } from 'node:crypto';
 import { join } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { deflateSync } from 'node:zlib';
 import { expect, test } from 'vitest';
+import { identityOf, largeIdentity, valueFor } from '../../../harness/identified-value.js';
 import { findProgram } from '../../../harness/programs.js';
 import { checkKeys } from '../../../harness/target/key-value-check.js';
 import { SHORTEST_LOAD, writeKeys } from '../../../harness/target/key-value.js';
 import { openPiped } from '../../../harness/target/piped-store.js';
+import { targetText } from '../../../torture/target/report.js';
 import { storeModules } from './modules.js';
 
-const { out, torture, verdictOf, moduleOf } = storeModules();
+const { out, torture, verdictOf, moduleOf, logStore } = storeModules();
 const nothing = async () => {};
 const upTo = (last: number) => Array.from({ length: last }, (_, i) => i + 1);
 
@@ -50,6 +54,63 @@ test('reads the promises in an image of release 0.4.0', async () => {
   expect(await check([1, 2], outcomes, [7, ...outcomes])).toMatch(/write 3 was acknowledged and is lost/);
 });
 
+async function callsOf(load: object): Promise<unknown[][]> {
+  const calls: unknown[][] = [];
+  const note = (...args: unknown[]) => void calls.push(args);
+  const open = async () => ({ get() {}, put: note, del: note, batch: note });
+  await writeKeys(open, { writes: 100, isConcurrent: false, seed: 7, ...load }, nothing, nothing);
+  return calls;
+}
+
+test('version 1 of the load has the writes of release 0.7.0', async () => {
+  const calls = await callsOf({ version: 1 });
+  const digest = createHash('sha256').update(calls.map((call) => JSON.stringify(call)).join(''));
+  expect(digest.digest('hex').slice(0, 16)).toBe('c32d49843c704574');
+});
+
+test('values are plain ASCII, and of the largest, some compress and most do not', async () => {
+  const values = (await callsOf({})).map(([, value]) => value).filter((value) => typeof value === 'string');
+  for (const value of values) expect(value).toMatch(/^[\w@ ,.-]+$/);
+  const sizes = values.filter(({ length }) => length > 10_000).map((value) => deflateSync(value).length);
+  const compressed = sizes.filter((size) => size < 7000).length;
+  expect(compressed).toBeGreaterThan(0);
+  expect(compressed).toBeLessThan(sizes.length / 2);
+});
+
+test('a large value that is shortened or changed counts as damaged', () => {
+  const value = valueFor(largeIdentity('key1@2', 70_000), 2);
+  expect([value.length, identityOf(value)]).toEqual([70_000, 'key1@2*70000']);
+  for (const other of [
+    value.subarray(0, 65_536),
+    Buffer.from(value).fill(0, 4096, 8192),
+    Buffer.from('a*99999999999 b'),
+  ])
+    expect(identityOf(other)).toMatch(/^damaged /);
+});
+
+test.concurrent('a store that does not sync its large values fails, and only in their stage', async () => {
+  const file = logStore({
+    before: "if (value.length > 1e6) return void fs.writeFileSync(fd, JSON.stringify([key, value]) + '\\n');",
+  });
+  expect(await verdictOf(file, { states: 1 })).toBe('passed');
+  expect(await verdictOf(file, { only: ['large-values'] })).toMatch(
+    /write 6 was acknowledged and is lost.*finding +crash-states:loss/s,
+  );
+});
+
+test.concurrent.for(["throw new Error('too large')", 'process.exit(3)'])(
+  'a store that answers a large value with "%s" passes, and the omission is named',
+  async (refusal, { expect }) => {
+    const file = logStore({ before: `if (value.length > 100_000) ${refusal};` });
+    expect(await torture(file, { only: ['large-values'], states: 1 })).toMatchObject({
+      happened: { 'loads with large values': 1 },
+      notTried: expect.arrayContaining([
+        expect.stringMatching(/^values of 300.000 bytes or more, which the store refuses/),
+      ]),
+    });
+  },
+);
+
 test('the Python example serves the workload and the check', async ({ skip }) => {
   skip(findProgram('python3') === undefined, 'needs python3');
   const open = () =>
@@ -86,7 +147,9 @@ const logWith = (code: string) =>
 
 test.concurrent('a store that cannot take concurrent writes gets them one at a time, and one that never compacts is told so', async () => {
   const file = logWith("if (running++) throw new Error('busy'); await null; running--;");
-  expect(await torture(file, { only: ['fail-write'], states: 1 })).toMatchObject({
+  const report = await torture(file, { only: ['fail-write'], states: 1 });
+  expect(targetText(report).split('\n').at(-1)).toMatch(/^passed.* one write at a time \(the store refuses/);
+  expect(report).toMatchObject({
     warnings: [expect.stringMatching(/one write at a time.*busy/s)],
     notTried: expect.arrayContaining([expect.stringContaining('reused no space in 78 writes')]),
   });

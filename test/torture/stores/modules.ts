@@ -41,5 +41,33 @@ export function storeModules() {
     });
   }
 
-  return { out, torture, verdictOf, moduleOf, scripts };
+  /**
+   * A key-value store in a log of JSON lines, which is correct but for the given code. `put` begins with `before`, which may return.
+   * `once()` is true at its first call in any process.
+   */
+  function logStore({ opening = '', before = '', onError = 'process.exit(1);', promises = {} }): string {
+    return moduleOf(`import fs from 'node:fs';
+    const mark = new URL('mark', import.meta.url);
+    const once = () => !fs.existsSync(mark) && !fs.writeFileSync(mark, '');
+    export default { settings: { default: ${JSON.stringify(promises)} }, open({ data }) {
+      const path = data + '/log', fd = fs.openSync(path, 'a+');
+      const text = fs.readFileSync(fd, 'latin1');
+      const lines = text.split('\\0')[0].split('\\n').slice(0, -1);
+      const size = lines.reduce((sum, line) => sum + line.length + 1, 0), isTorn = size < text.length;
+      const map = new Map(lines.map((line) => JSON.parse(line)));
+      ${opening}
+      fs.ftruncateSync(fd, size); fs.fsyncSync(fd); fs.fsyncSync(fs.openSync(data));
+      let puts = 0, running = 0;
+      return { get: (key) => map.get(key), async put(key, value) {
+        const number = ++puts, isConcurrent = running++ > 0;
+        await null;
+        running--;
+        ${before}
+        try { fs.writeFileSync(fd, JSON.stringify([key, value]) + '\\n'); fs.fdatasyncSync(fd); } catch { ${onError} }
+        map.set(key, value);
+      } };
+    } };`);
+  }
+
+  return { out, torture, verdictOf, moduleOf, scripts, logStore };
 }

@@ -126,6 +126,20 @@ test.for([
   expect(ended).toMatchObject({ code, stdout: expect.stringContaining(text) });
 });
 
+test('other programs do not see the disks of a run, so their mount namespaces cannot hold them', async ({ skip }) => {
+  const reason = await whyNoPowerCut();
+  if (reason !== undefined) skip(reason);
+  const started = join(out, 'started');
+  const file = variant(`settings: { sound: { flush: 'none' } },
+    command: (at) => ['sh', '-c', 'echo $4 >${started}.new; mv ${started}.new ${started}; exec "$0" "$@"', ...toy.command(at).with(4, at.node.data + '/log')]`);
+  const run = tortureTarget(file, { ...SHORT, only: ['power-all'], strikes: 2 });
+  await expect.poll(() => existsSync(started), { timeout: 120_000, interval: 10 }).toBe(true);
+  // A new namespace gets a copy of exactly these mounts.
+  const disk = /.*powered-disk/.exec(readFileSync(started, 'utf8'))![0];
+  expect(readFileSync('/proc/self/mounts', 'utf8')).not.toContain(disk);
+  expect(await run).toMatchObject({ happened: { 'power cuts': 2 } });
+});
+
 test('a loss is saved with its timeline, and the replay command fails again', async () => {
   const { report } = await tortureTarget(TOY, { ...SHORT, setting: 'forgets' }).catch((error) => error);
   expect(report.lost).toBeGreaterThan(0);
