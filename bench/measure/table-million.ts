@@ -11,6 +11,8 @@ import { memoryBytes } from '../../harness/process-cost.js';
 import { pacedGetManyMs, pacedGetUs } from './paced-reads.js';
 
 const BATCH_KEYS = 500;
+/** The batches of the load that the paced reads follow. */
+const BULK_KEYS = 10_000;
 const GETS = 50_000;
 const SYNC: object = { sync: true };
 
@@ -43,16 +45,16 @@ async function timedCall(call: () => Promise<unknown>): Promise<number> {
   return ms;
 }
 
-async function load(write: (puts: Put[]) => Promise<void>): Promise<number> {
+async function load(write: (puts: Put[]) => Promise<void>, batchKeys = BATCH_KEYS): Promise<number> {
   let ms = 0;
-  for (let first = 0; first < keys; first += BATCH_KEYS) {
+  for (let first = 0; first < keys; first += batchKeys) {
     const putOf = (_: unknown, i: number): Put => ({
       type: 'put',
       key: keyOf(first + i),
       value: `${Math.random()}`.padEnd(100, 'x'),
     });
-    const puts = Array.from({ length: Math.min(BATCH_KEYS, keys - first) }, putOf);
-    ms += await timedCall(() => write(puts));
+    const puts = Array.from({ length: Math.min(batchKeys, keys - first) }, putOf);
+    ms += await (batchKeys === BATCH_KEYS ? timedCall : timed)(() => write(puts));
   }
   return ms;
 }
@@ -66,18 +68,11 @@ const reopenMs = await timed(async () => {
   await level.get(keyOf(1));
 });
 
-const random = new Prng(1);
-const anyKey = (): string => keyOf(random.below(keys));
-const firstPacedUs = await pacedGetUs(level, anyKey);
-
 let getMs = 0;
 for (let i = 0; i < GETS; i++) {
   const key = keyOf((i * 104_729) % keys);
   getMs += await timedCall(async () => assert.equal((await level.get(key))?.length, 100));
 }
-
-const pacedUs = await pacedGetUs(level, anyKey);
-const getManyMs = await pacedGetManyMs(level, anyKey);
 
 let rows = 0;
 const scanMs = await timed(async () => {
@@ -91,13 +86,27 @@ const pagedScanMs = await timed(async () => {
 assert.equal(rows, 2 * keys);
 await level.close();
 
+const writeChained = (puts: Put[]): Promise<void> =>
+  puts.reduce((batch, { key, value }) => batch.put(key, value), level.batch()).write(SYNC);
 level = await open('chained');
-const chainedLoadMs = await load((puts) =>
-  puts.reduce((batch, { key, value }) => batch.put(key, value), level.batch()).write(SYNC),
-);
+const chainedLoadMs = await load(writeChained);
 // An earlier version of the table has no purge, and classic-level has none.
 const { purge } = level as { purge?: () => Promise<void> };
 const purgeMs = purge && (await timed(() => purge.call(level)));
+await level.close();
+
+level = await open('bulk');
+await load(writeChained, BULK_KEYS);
+// Otherwise classic-level's compactions, which reads set off, would count as the CPU time of its gets.
+await (level as { compactRange?(from: string, to: string): Promise<void> }).compactRange?.('key/', 'key0');
+await level.close();
+level = await open('bulk');
+const random = new Prng(1);
+const anyKey = (): string => keyOf(random.below(keys));
+const firstPacedUs = await pacedGetUs(level, anyKey);
+for (let i = 0; i < GETS; i++) await level.get(anyKey());
+const pacedUs = await pacedGetUs(level, anyKey);
+const getManyMs = await pacedGetManyMs(level, anyKey);
 await level.close();
 rmSync(folder, { recursive: true });
 
