@@ -48,6 +48,11 @@ export interface SessionRules {
   onThrown(error: unknown): void;
 }
 
+type NativeRights = Pick<
+  FullClientAccess,
+  'names' | 'principal' | 'allows' | 'isDenied' | 'denialsOf' | 'denied' | 'changed'
+>;
+
 export class SessionAccess {
   readonly #rules: SessionRules;
   readonly #client: AclClient;
@@ -55,6 +60,7 @@ export class SessionAccess {
   readonly #isNode: () => boolean;
   #asked: Granter | undefined;
   readonly #answers = new Map<string, boolean>();
+  #rights: NativeRights | undefined;
 
   /**
    * @param isNode whether the certificate currently belongs to a node of this cluster, which may do everything
@@ -174,6 +180,26 @@ export class SessionAccess {
       denied: (operation, resource) => this.denied(NATIVE_LISTENER, operation, resource),
       changed: (...change) => this.changed(NATIVE_LISTENER, ...change),
     };
+  }
+
+  /** The client's rights in the form that brokers use, for the queues. It is one object for as long as the connection lasts. */
+  get rights(): NativeRights {
+    if (this.#rights !== undefined) return this.#rights;
+    const { names, ...details } = this.#client;
+    this.#rights = {
+      ...this.denials,
+      names,
+      principal: JSON.stringify([false, ...names, details]),
+      allows: (operation, resource) =>
+        resource?.type === 'topic'
+          ? this.allows(operation, resource.name)
+          : this.allows(operation, undefined, resource),
+      denialsOf: (operation) =>
+        this.#rules.denier === undefined || this.#isNode()
+          ? undefined
+          : (resource) => this.isDenied(operation, undefined, resource),
+    };
+    return this.#rights;
   }
 
   /** Builds the error for a denied request on the native port, and logs and counts the denial. */

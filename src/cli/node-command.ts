@@ -6,6 +6,9 @@
 import { setFlagsFromString } from 'node:v8';
 import { Command } from 'commander';
 import { pino } from 'pino';
+import { SHARD_KIND } from '../queue/shard-reader.js';
+import { serveClients } from '../queue/service/serve-clients.js';
+import { queueMachines } from '../queue/open.js';
 import { advertisedAddress, listenersOf, resolveListenerOptions } from '../listener/options.js';
 import { Node } from '../cluster/node/node.js';
 import type { NodeEvent } from '../diagnostics/node-event.js';
@@ -135,7 +138,11 @@ async function start(
 ): Promise<{ node: Node; listeners: Map<string, RunningListener> }> {
   checkDataAccess(options.dataDirectory);
   const loaded = await Promise.all(brokers.map(({ row }) => row.load()));
-  const node = await Node.start({ ...options, machines: Object.assign({}, ...loaded.map(({ machines }) => machines)) });
+  const machines = Object.assign({}, ...loaded.map((broker) => broker.machines));
+  const node = await Node.start({ ...options, machines: { ...queueMachines(), ...machines } });
+  // A listener that has queues opens them itself. Otherwise they come with AMQP's routing, which policies and dead letters may need.
+  if (!(SHARD_KIND in machines))
+    serveClients(node, async () => (await import('../exchange/open.js')).routerOf(node)).openOnDemand();
   const listeners = new Map<string, RunningListener>();
   try {
     for (const [i, { row, options: own }] of brokers.entries()) {

@@ -128,6 +128,10 @@ export const FEATURES = {
   'ordered-streams': 12,
   /** A table's machine forgets what was deleted, and its replicas erase those bytes from their files. */
   'table-purges': 12,
+  /** Workers and publishers in other processes, and the report of a duplicate. */
+  'queue-clients': 12,
+  /** A declaration with a higher `revision` changes a queue's retries. */
+  'queue-revisions': 12,
 } as const;
 
 export type Feature = keyof typeof FEATURES;

@@ -47,6 +47,7 @@ export const SHARD_FEATURES = {
   reject: 'queue-workers',
   extend: 'queue-workers',
   identify: 'shard-version-6',
+  worker: 'queue-clients',
 } as const;
 
 export const TOPOLOGY_FEATURES = {

@@ -2,8 +2,12 @@
 import { shown } from '../errors/shown.js';
 import type { NodeEvent } from './node-event.js';
 
-/** The events that may carry the error of a user's callback, besides those with a `stack`. */
-const CALLBACK_EVENTS: ReadonlySet<string> = new Set(['authorize-failed', 'queue-work-failed']);
+/** The events that may carry the error of a user's callback or a mistake in the user's code, besides those with a `stack`. */
+const CALLBACK_EVENTS: ReadonlySet<string> = new Set([
+  'authorize-failed',
+  'queue-work-failed',
+  'queue-settings-differ',
+]);
 
 /** Turns whatever a callback has thrown into an Error, since JavaScript can throw any value. */
 export function asError(thrown: unknown): Error {
@@ -40,5 +44,7 @@ export function callbackFailed(callback: string, { message, stack }: Error): Nod
 export function warnOfCallbackErrors({ event, details }: NodeEvent): void {
   if (!CALLBACK_EVENTS.has(event) && !('stack' in details)) return;
   const detail = typeof details['stack'] === 'string' ? details['stack'] : '';
-  process.emitWarning(`${event}: ${details['message']}`, { type: 'VarveWarning', detail });
+  const job = `a job of queue ${shown(details['queue'])}${details['id'] === undefined ? '' : ` with the id ${shown(details['id'])}`}`;
+  const subject = event === 'job-failed' ? `${job} is ${details['outcome']}: ` : '';
+  process.emitWarning(`${event}: ${subject}${details['message']}`, { type: 'VarveWarning', detail });
 }

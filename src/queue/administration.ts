@@ -2,6 +2,7 @@
  * Serves `varve queue` requests on any node that runs the queue engine, over a channel open to administrators. They need no right on a
  * queue, but a deny rule stops them.
  */
+import { isRevisable, REVISABLE, revisionOf, withRevision } from './contract/revisions.js';
 import { NO_CLIENT, type Origin, pinId } from '../concurrency/change-origin.js';
 import { isDeepStrictEqual } from 'node:util';
 import { type FullClientAccess, type Node, type Operation, Pacer, type Resource, VarveError } from '../main.js';
@@ -12,15 +13,14 @@ import { type Requester, requireRights, RIGHT_TO_READ_INTERNAL } from './contrac
 import type { Message, Queue, QueuedMessage, QueueSettings, QueueStats, Topology } from './contract/types.js';
 import { withDeclarer } from './declarers.js';
 import type { Engine } from './engine.js';
-import { Redrive } from './redrive.js';
+import { redriveHead } from './redrive.js';
 import type { QueueUsage } from './shard/shard-machine.js';
 
 export const ADMIN_CHANNEL = 'queue-admin';
 export const PEEK_MAX = 100;
 export const PEEK_BODY_BYTES = 16 * 1024;
 const LIST_QUEUES = 500;
-const REDRIVE_MESSAGES = 256;
-const DESTRUCTIVE = ['purge', 'delete', 'redrive'];
+const DESTRUCTIVE = ['purge', 'delete', 'redrive', 'alter'];
 /** How long a request waits for this node's topology to be up to date. */
 const CURRENT_MS = 15_000;
 
@@ -31,6 +31,8 @@ const NEW_QUEUE_SETTINGS = [
   'overflow',
   'maxPriority',
   'maxDeliveries',
+  'backoffMs',
+  'ackTimeoutMs',
   'deadLetterQueue',
 ];
 const NEW_MESSAGE_FIELDS = ['body', 'headers', 'contentType', 'id', 'priority', 'ttlMs', 'delayMs'];
@@ -39,16 +41,22 @@ const CHECKED_LATER = { expected: 'anything', test: () => true };
 
 export type NewQueue = Pick<
   QueueSettings,
-  'ttlMs' | 'maxLength' | 'maxBytes' | 'overflow' | 'maxPriority' | 'maxDeliveries'
+  'ttlMs' | 'maxLength' | 'maxBytes' | 'overflow' | 'maxPriority' | 'maxDeliveries' | 'backoffMs' | 'ackTimeoutMs'
 > & {
   readonly deadLetterQueue?: string | undefined;
+};
+export type QueueChanges = {
+  readonly maxDeliveries?: number | null;
+  readonly backoffMs?: readonly number[] | null;
+  readonly ackTimeoutMs?: number | null;
+  readonly deadLetter?: { readonly queue: string } | null;
 };
 export type NewMessage = Pick<Message, 'body' | 'contentType' | 'id' | 'priority' | 'ttlMs' | 'delayMs'> & {
   readonly headers?: Message['properties'];
 };
 
 /** A queue's statistics and usage. The usage is missing while a node of an earlier release leads the shard. */
-export interface QueueSummary extends QueueStats, Partial<QueueUsage> {
+export interface QueueSummary extends QueueStats, Partial<Omit<QueueUsage, 'revision'>> {
   readonly name: string;
   readonly shard: number;
   readonly isExclusive: boolean;
@@ -69,12 +77,14 @@ export interface AdminRequests {
   peek(name: string, count: number): Promise<PeekedMessage[]>;
   purge(name: string): Promise<number>;
   create(name: string, settings: NewQueue): Promise<boolean>;
+  alter(name: string, changes: QueueChanges): Promise<QueueSettings>;
   delete(name: string, ifUnused: boolean, ifEmpty: boolean): Promise<number>;
   publish(name: string, message: NewMessage): Promise<void>;
   /** Moves some messages from the head, at most `limit`. @returns how many */
   redrive(name: string, to: string | null, limit: number): Promise<number>;
 }
 
+type Stats = QueueStats & Partial<QueueUsage>;
 type Denials = Pick<FullClientAccess, 'isDenied' | 'denied' | 'changed'> & { readonly origin: Origin };
 
 const NO_DENIALS: Denials = { isDenied: () => false, denied: () => {}, origin: NO_CLIENT };
@@ -84,7 +94,9 @@ export function serveAdministration(node: Node, engine: Engine): void {
   const handler = async (request: unknown, _from: number, given?: Omit<Denials, 'origin'>): Promise<unknown> => {
     const client = { ...NO_DENIALS, ...given };
     const [name, ...args] = Array.isArray(request) ? request : [];
-    if (!['node', 'list', 'describe', 'peek', 'purge', 'create', 'delete', 'publish', 'redrive'].includes(name))
+    if (
+      !['node', 'list', 'describe', 'peek', 'purge', 'create', 'alter', 'delete', 'publish', 'redrive'].includes(name)
+    )
       throw invalid('request', name, 'a known one');
     const [queue] = args;
     const requireSame = pinQueue(engine.topology, queue);
@@ -129,7 +141,7 @@ class Administration implements AdminRequests, Requester {
       const page = queues
         .splice(0, LIST_QUEUES)
         .filter(({ name }) => !this.access.isDenied('any', { type: 'queue', name }));
-      const stats = new Map<number, QueueStats | undefined>();
+      const stats = new Map<number, Stats | undefined>();
       for (const [{ handle }, ids] of shards.group(page)) {
         const answers = (await handle.ask(['stats', ids, true])) as (QueueStats | undefined)[];
         for (const [i, id] of ids.entries()) stats.set(id, answers[i]);
@@ -142,10 +154,10 @@ class Administration implements AdminRequests, Requester {
 
   async describe(name: string): Promise<QueueSummary & Pick<Queue, 'settings'>> {
     const queue = this.#queue(name, 'any');
-    const { metadata, ...settings } = this.#engine.settingsInForce(queue);
     const { handle } = this.#engine.shards.of(queue);
-    const [stats] = (await handle.ask(['stats', [queue.id], true])) as (QueueStats | undefined)[];
+    const [stats] = (await handle.ask(['stats', [queue.id], true])) as (Stats | undefined)[];
     if (stats === undefined) throw new VarveError('UNKNOWN_QUEUE', `queue ${JSON.stringify(name)} has been deleted`);
+    const { metadata, ...settings } = this.#engine.settingsInForce(withRevision(queue, stats.revision));
     const summary = await this.#summary(queue, stats);
     return { ...summary, settings: summary.topic === undefined ? settings : {} };
   }
@@ -193,31 +205,34 @@ class Administration implements AdminRequests, Requester {
     return publishTo(this.#engine, this.#clientsQueue(name, 'produce'), message, this.origin);
   }
 
-  /**
-   * Moves messages from the head of a queue, stopping at the first that has no target queue. A message that cannot be moved causes an error
-   * only if no other was moved.
-   */
-  async redrive(name: string, to: string | null, limit: number): Promise<number> {
-    check('limit', limit, integer(1));
-    const source = this.#plainQueue(name);
-    if (to !== null) this.#queue(to, 'produce');
-    const head = await this.#engine.head(source, Math.min(limit, REDRIVE_MESSAGES));
-    const end = head.findIndex(({ message }) => !this.#engine.topology.queue(to ?? message.deadLetterQueue ?? ''));
-    if (end === 0) throw noTarget(name, head[0]!.message);
-    await this.#engine.shards.of(source).handle.confirm(this.origin);
-    const redrive = new Redrive(this.#engine, source);
-    await redrive.move(end < 0 ? head : head.slice(0, end), to ?? undefined, (target) =>
-      this.#queue(target, 'produce'),
-    );
-    const { moved, kept, skipped } = redrive;
-    // Fail if messages were left in both queues, since the next call might copy them again.
-    if (kept > 0) {
-      const what = `${moved} more messages were copied, but ${kept} of them could not be removed from ${JSON.stringify(name)}`;
-      throw new VarveError('QUEUE_IN_USE', `${what}: stop its consumers`);
+  redrive(name: string, to: string | null, limit: number): Promise<number> {
+    const targetOf = (target: string): Queue => this.#queue(target, 'produce');
+    return redriveHead(this.#engine, this.#plainQueue(name), to ?? undefined, limit, targetOf, this.origin);
+  }
+
+  /** Changes the given settings by the next revision, and keeps the others. Null removes a setting. */
+  async alter(name: string, changes: QueueChanges): Promise<QueueSettings> {
+    checkFields('queue settings', changes, Object.fromEntries(REVISABLE.map((each) => [each, CHECKED_LATER])));
+    const { settings: current } = await this.#engine.withRevision(this.#clientsQueue(name, 'admin'));
+    if (!isRevisable(current))
+      throw new VarveError(
+        'INVALID_ARGUMENT',
+        `queue ${JSON.stringify(name)} belongs to a broker: change it with a policy`,
+      );
+    const given = Object.entries(changes).map(([setting, value]) => [setting, value ?? undefined]);
+    const wanted = revisionOf({ ...current, ...Object.fromEntries(given), revision: (current.revision ?? 0) + 1 });
+    if (changes.deadLetter) {
+      this.#authorize(name, 'consume');
+      this.#authorize(changes.deadLetter.queue, 'produce');
     }
-    const refusal = skipped.find(({ error }) => error !== undefined)?.error;
-    if (moved === 0 && refusal !== undefined) throw refusal;
-    return moved;
+    const { queue } = await this.#engine.declareFor(this.origin, name, wanted);
+    if (!isDeepStrictEqual(revisionOf(queue.settings), wanted))
+      throw new VarveError(
+        'CHANGE_FAILED',
+        `queue ${JSON.stringify(name)} was changed by another client: look at it, and repeat`,
+      );
+    this.access.changed?.('altered', { type: 'queue', name }, changes);
+    return wanted;
   }
 
   /** @throws VarveError NOT_AUTHORIZED if a rule denies the operation on the queue, which need not exist, or on what it leads to */
@@ -258,7 +273,7 @@ class Administration implements AdminRequests, Requester {
     throw new VarveError('INVALID_ARGUMENT', `queue ${JSON.stringify(name)} is internal: only its broker changes it`);
   }
 
-  async #summary(queue: Queue, stats: QueueStats): Promise<QueueSummary> {
+  async #summary(queue: Queue, { revision, ...stats }: Stats): Promise<QueueSummary> {
     const { topicQueues } = this.#engine;
     const topic = topicQueues?.topicOf(queue);
     return {
@@ -292,12 +307,7 @@ export async function createQueue(
     throw invalid('dead-letter queue', deadLetterQueue, 'one that exists');
   }
   const settings = { ...limits, ...(deadLetterQueue !== undefined && { deadLetter: { queue: deadLetterQueue } }) };
-  const { queue, isNew } = await engine.declare(
-    name,
-    withDeclarer<QueueSettings>(settings, declarer),
-    undefined,
-    origin,
-  );
+  const { queue, isNew } = await engine.declareFor(origin, name, withDeclarer<QueueSettings>(settings, declarer));
   if (isNew) access.changed?.('created', { type: 'queue', name });
   const differing = Object.entries(settings).find(
     ([key, value]) => value !== undefined && !isDeepStrictEqual(queue.settings[key as keyof QueueSettings], value),
@@ -317,12 +327,4 @@ export async function publishTo(
   if (engine.blocked !== undefined) throw engine.blockedError();
   if (await engine.publishChange(queue, { ...message, properties: headers }, origin)) return;
   throw new VarveError('OVERLOADED', `queue ${JSON.stringify(queue.name)} is full: the message was not stored`);
-}
-
-function noTarget(name: string, { deadLetterQueue }: Message): VarveError {
-  const why =
-    deadLetterQueue === undefined
-      ? 'is not a dead letter'
-      : `came from the deleted queue ${JSON.stringify(deadLetterQueue)}`;
-  return new VarveError('UNKNOWN_QUEUE', `the next message of ${JSON.stringify(name)} ${why}: name a queue with --to`);
 }

@@ -1,6 +1,9 @@
 /** The queue engine on one node: turns the public calls into commands of shards. */
+import { callSafely } from '../diagnostics/callback-errors.js';
+import { NodeJobs, unknownQueue } from './node-jobs.js';
+import { DeclarationWarnings, isRevisable, withRevision } from './contract/revisions.js';
 import { NO_CLIENT, type Origin } from '../concurrency/change-origin.js';
-import { supports } from '../conventions/features.js';
+import { FEATURES, supports } from '../conventions/features.js';
 import { type AbortOptions, type Node, VarveError } from '../main.js';
 import { BOOLEAN, check, checkFields, FUNCTION, integer, invalid, isObject, oneOf } from '../errors/arguments.js';
 import {
@@ -8,10 +11,14 @@ import {
   checkDeclaration,
   checkGet,
   checkMessage,
+  checkPeek,
+  checkPublishOptions,
+  checkRedrive,
   DELETED,
   idOf,
   NAME,
   requireFeatures,
+  withBytes,
 } from './contract/arguments.js';
 import type { OwnerConnection } from './contract/connections.js';
 import { BODY_BYTES_CEILING, LIMITS } from './contract/message-format.js';
@@ -22,7 +29,7 @@ import { DiskAlarm, TOPOLOGY_TOPIC } from './disk-alarm.js';
 import type { SessionWait } from './lost-connections.js';
 import { Owner } from './owner.js';
 import { ReconnectingConsumer } from './reconnecting-consumer.js';
-import type { Candidate } from './redrive.js';
+import { type Candidate, redriveHead } from './redrive.js';
 import { renewOnReturn } from './renewals.js';
 import {
   type AnswerOf,
@@ -33,7 +40,15 @@ import {
   type ShardErrorCode,
   shardOf,
 } from './shard/shard-commands.js';
-import type { BrowsePage, BrowsePosition, InspectedPage, Inspection, ShardQuestion } from './shard/shard-machine.js';
+import {
+  type BrowsePage,
+  type BrowsePosition,
+  type InspectedPage,
+  type Inspection,
+  PEEK_BYTES,
+  type QueueUsage,
+  type ShardQuestion,
+} from './shard/shard-machine.js';
 import { ShardDuties } from './shard-duties.js';
 import { type Encoded, encode } from './shard-session.js';
 import { type Shard, Shards } from './shards.js';
@@ -48,7 +63,6 @@ import type {
   DrainableConsumer,
   ExtendableDelivery,
   Message,
-  PublishOptions,
   Queue,
   QueueAdjuster,
   QueuedMessage,
@@ -61,7 +75,15 @@ import type {
   TopicQueues,
 } from './contract/types.js';
 import { type Lifetime, Signal } from './contract/waiting.js';
-import type { FullQueueEngine, JobHandler, QueueWorker, WorkOptions } from './contract/worker-types.js';
+import type {
+  JobHandler,
+  JobPublishOptions,
+  ListedMessage,
+  NewMessage,
+  NodeQueues,
+  QueueWorker,
+  WorkOptions,
+} from './contract/worker-types.js';
 import { Worker } from './worker.js';
 
 export { TOPOLOGY_TOPIC };
@@ -81,9 +103,12 @@ const CONSUMER_BYTES = 1536;
 const LIMIT_BYTES_PER_DRAINER = 64 * 1024;
 const ROOM_BYTES = 64 * 1024;
 const CLOSE_MS = 2000;
+/** How long a call that names its queue waits for a current topology. */
+const CURRENT_MS = 30_000;
 const TICKET = integer(0);
 const ZERO_COPY: TakeOptions = { zeroCopy: true };
 
+type Page = BrowsePage & { messageAt(i: number): QueuedMessage };
 type Taken = { readonly delivery: ExtendableDelivery; readonly ready: number };
 
 const REFUSALS: Readonly<Record<ShardErrorCode, string>> = {
@@ -92,14 +117,16 @@ const REFUSALS: Readonly<Record<ShardErrorCode, string>> = {
   QUEUE_NOT_EMPTY: 'is not empty',
 };
 
-export class Engine implements FullQueueEngine {
+export class Engine implements NodeQueues {
   readonly topology: TopologyCopy;
   readonly shards: Shards;
   readonly alarm: DiskAlarm;
   topicQueues: TopicQueues | undefined;
   readonly #node: Node;
   readonly #departures: Departures;
-  readonly #lifetime: Lifetime;
+  readonly lifetime: Lifetime;
+  readonly #jobs: NodeJobs;
+  readonly #warnings: DeclarationWarnings;
   readonly #onError: (error: Error) => void;
   readonly #routers = new Map<string, DeadLetterRouter>();
   readonly #adjustments: Adjustments[] = [];
@@ -107,14 +134,18 @@ export class Engine implements FullQueueEngine {
   readonly #drained = new Signal();
   readonly #maxUnconfirmedBytes: number;
   #unconfirmedBytes = 0;
+  /** Settles when the last message that waits for the topology has found its queue. */
+  #waitingByName: Promise<unknown> | undefined;
   #limits = LIMITS;
   /** A scratch buffer for encoding a message, which its session copies at once. Undefined while in use. */
   #room: Buffer | undefined = Buffer.allocUnsafeSlow(ROOM_BYTES);
 
   constructor(node: Node, lifetime: Lifetime, onError: (error: Error) => void) {
     this.#node = node;
-    this.#lifetime = lifetime;
+    this.lifetime = lifetime;
     this.#onError = onError;
+    this.#jobs = new NodeJobs(node, this, lifetime, onError);
+    this.#warnings = new DeclarationWarnings(node.options.onEvent);
     this.#departures = new Departures(node, lifetime);
     const shards = new Shards(node, this.#departures, lifetime, onError);
     const topology = new TopologyCopy(node, node.machine(TOPOLOGY_TOPIC, 0), lifetime, onError, (queue) =>
@@ -152,12 +183,16 @@ export class Engine implements FullQueueEngine {
     });
   }
 
-  async declare(
-    name: string,
-    settings: QueueSettings = {},
-    owner?: QueueOwner,
-    origin = NO_CLIENT,
-  ): Promise<Declaration> {
+  async declare(name: string, settings: QueueSettings = {}, owner?: QueueOwner): Promise<Declaration> {
+    const declaration = await this.declareFor(NO_CLIENT, name, settings, owner);
+    // A broker compares its clients' declarations itself, by the rules of its protocol.
+    const isBrokers = owner !== undefined || settings.metadata !== undefined || !isRevisable(settings);
+    if (!declaration.isNew && !isBrokers) this.#warnings.compare(settings, declaration.queue);
+    return declaration;
+  }
+
+  /** Like `declare`, for a caller that compares the settings itself. */
+  async declareFor(origin: Origin, name: string, settings: QueueSettings, owner?: QueueOwner): Promise<Declaration> {
     checkDeclaration(name, settings);
     requireFeatures(settings, this.#node.cluster.view.featureLevel);
     if (owner !== undefined && !(owner instanceof Owner && owner.isOpen))
@@ -173,16 +208,17 @@ export class Engine implements FullQueueEngine {
       origin,
     );
     owner?.track(answer);
-    const { queue, isNew, stats, notice } = await answer;
+    const { queue, isNew, stats, notice, revision } = await answer;
     await this.topology.complete([shardOf(queue.id), notice]);
     const known = this.topology.queueById(queue.id);
     // If this node has stalled, the queue may have been added and removed before its owner began to watch, so the owner is told here.
     if (known === undefined) await owner?.onRemoved(queue);
-    return { queue: known ?? queue, isNew, stats };
+    return { queue: withRevision(known ?? queue, revision), isNew, stats };
   }
 
   /** @param origin the client, whose change is dropped once it has gone, here and below: see concurrency/change-origin.ts */
-  async delete(queue: Queue, { ifUnused = false, ifEmpty = false } = {}, origin = NO_CLIENT): Promise<number> {
+  async delete(given: string | Queue, { ifUnused = false, ifEmpty = false } = {}, origin = NO_CLIENT): Promise<number> {
+    const queue = this.#known(given) ?? (await this.#whenKnown(given as string));
     const shard = this.shards.of(queue);
     if (origin !== NO_CLIENT) await shard.handle.confirm(origin);
     const answer = await shard.session.submitChange<'delete'>(['delete', queue.id, ifUnused, ifEmpty], origin);
@@ -191,7 +227,8 @@ export class Engine implements FullQueueEngine {
     return ready;
   }
 
-  async purge(queue: Queue, origin = NO_CLIENT): Promise<number> {
+  async purge(given: string | Queue, origin = NO_CLIENT): Promise<number> {
+    const queue = this.#known(given) ?? (await this.#whenKnown(given as string));
     const shard = this.shards.of(queue);
     if (origin !== NO_CLIENT) await shard.handle.confirm(origin);
     if (origin.changeId === undefined)
@@ -205,7 +242,32 @@ export class Engine implements FullQueueEngine {
     return this.#publishToAll([queue], message, origin);
   }
 
-  async stats(queue: Queue): Promise<QueueStats> {
+  /** The queue with the settings of its latest revision, which only its shard knows. */
+  async withRevision(queue: Queue): Promise<Queue> {
+    if (!supports(this.#node.cluster.view.featureLevel, 'queue-revisions') || !isRevisable(queue.settings))
+      return queue;
+    const [usage] = (await this.shards.of(queue).handle.ask(['stats', [queue.id], true])) as Partial<QueueUsage>[];
+    return withRevision(queue, usage?.revision);
+  }
+
+  async redrive(given: string | Queue, options: Parameters<NodeQueues['redrive']>[1] = {}): Promise<number> {
+    checkRedrive(options);
+    const source = this.#known(given) ?? (await this.#whenKnown(given as string));
+    const targetOf = (name: string): Queue => {
+      const target = this.topology.queue(name);
+      if (target === undefined) throw unknownQueue(name);
+      return target;
+    };
+    // Only the messages that are ready now are moved: any that fail again return to the tail, which could go on for ever.
+    const limit = Math.min(options.limit ?? Infinity, (await this.stats(source)).ready);
+    let moved = 0;
+    for (let count = 1; count > 0 && moved < limit; moved += count)
+      count = await redriveHead(this, source, options.to, limit - moved, targetOf, NO_CLIENT);
+    return moved;
+  }
+
+  async stats(given: string | Queue): Promise<QueueStats> {
+    const queue = this.#known(given) ?? (await this.#whenKnown(given as string));
     const { lastSession, handle } = this.shards.of(queue);
     await lastSession?.idle();
     const [stats] = (await handle.ask(['stats', [queue.id]])) as (QueueStats | undefined)[];
@@ -217,8 +279,8 @@ export class Engine implements FullQueueEngine {
   }
 
   owner(connection?: OwnerConnection): QueueOwner {
-    const id = this.#lifetime.environment.randomBytes(12).toString('base64url');
-    const owner = new Owner(id, this.shards, this.topology, this.#lifetime, connection);
+    const id = this.lifetime.environment.randomBytes(12).toString('base64url');
+    const owner = new Owner(id, this.shards, this.topology, this.lifetime, connection);
     const { owners } = this.#departures;
     if (connection !== undefined) owners.add(owner);
     void owner.closed.then(() => owners.delete(owner));
@@ -230,10 +292,21 @@ export class Engine implements FullQueueEngine {
   }
 
   /** Not async: each further promise would live as long as the message is in flight. */
-  publish(queues: readonly Queue[], message: Message, options?: PublishOptions): Promise<boolean> {
+  publish(
+    given: string | Queue | readonly Queue[],
+    content: NewMessage,
+    options?: JobPublishOptions,
+  ): Promise<boolean> {
     try {
-      if (options?.skipDeleted === true) return this.#publish(queues, message, false, NO_CLIENT) as Promise<boolean>;
-      if (isObject(options)) checkFields('publish options', options, { skipDeleted: BOOLEAN });
+      const message = withBytes(content);
+      if (typeof given === 'string') return this.#publishByName(given, message, options);
+      const queues = (Array.isArray(given) ? given : [given]) as readonly Queue[];
+      const onDuplicate = options?.onDuplicate;
+      if (options?.skipDeleted === true && onDuplicate === undefined)
+        return this.#publish(queues, message, false, NO_CLIENT) as Promise<boolean>;
+      if (isObject(options)) checkPublishOptions(options);
+      if (onDuplicate !== undefined)
+        return this.#publishReporting(queues, message, options!.skipDeleted !== true, onDuplicate);
       return this.#publishToAll(queues, message, NO_CLIENT);
     } catch (error) {
       return Promise.reject(error);
@@ -250,7 +323,7 @@ export class Engine implements FullQueueEngine {
   }
 
   whenWritable(options?: AbortOptions): Promise<void> {
-    return this.#lifetime.until(() => !this.throttled, CLOSE_MS, this.#drained, options);
+    return this.lifetime.until(() => !this.throttled, CLOSE_MS, this.#drained, options);
   }
 
   get blocked(): string | undefined {
@@ -277,14 +350,13 @@ export class Engine implements FullQueueEngine {
     // and would then have two.
     if (!(options.reconnect ?? options.onCancel === undefined)) return this.#consumeOnce(queue, options);
     const consume = (each: ConsumeOptions): Promise<DrainableConsumer> => this.#consumeOnce(queue, each);
-    const consumer = new ReconnectingConsumer(consume, options, this.#lifetime, this.#onError);
+    const consumer = new ReconnectingConsumer(consume, options, this.lifetime, this.#onError);
     await consumer.start();
     return consumer;
   }
 
   async work(name: string, handler: JobHandler, options: WorkOptions = {}): Promise<QueueWorker> {
-    const parts = { node: this.#node, engine: this, lifetime: this.#lifetime, onError: this.#onError };
-    const worker = new Worker(parts, name, handler, options);
+    const worker = new Worker(this.#jobs, name, handler, options);
     await worker.start();
     return worker;
   }
@@ -323,7 +395,7 @@ export class Engine implements FullQueueEngine {
     await this.touch(queue);
     for await (const [queued, place] of this.#browse(queue, false, options.zeroCopy === true)) {
       let isWanted = false;
-      await this.#lifetime.filters.run(filter, () => {
+      await this.lifetime.filters.run(filter, () => {
         isWanted = filter(queued.message);
         return false;
       });
@@ -333,8 +405,14 @@ export class Engine implements FullQueueEngine {
     return undefined;
   }
 
-  async peek(queue: Queue, count: number): Promise<QueuedMessage[]> {
-    check('count', count, integer(0, 1000));
+  async peek(
+    given: string | Queue,
+    count: number,
+    options: Parameters<NodeQueues['peek']>[2] = {},
+  ): Promise<ListedMessage[]> {
+    checkPeek(count, options);
+    const queue = this.#known(given) ?? (await this.#whenKnown(given as string));
+    if (options.state === 'delayed') return this.list(queue, 'delayed', { messages: count, bytes: PEEK_BYTES });
     const { rows, messageAt } = await this.#read(queue, ['peek', idOf(queue), count], false);
     return rows.map((_, i) => messageAt(i));
   }
@@ -355,6 +433,13 @@ export class Engine implements FullQueueEngine {
   ): Promise<InspectedPage & { messageAt(i: number): QueuedMessage }> {
     const page = await this.#read(queue, ['inspect', { ...inspection, queue: idOf(queue) }], true);
     return page as InspectedPage & typeof page;
+  }
+
+  /** The first messages in a state that fit the limit, but at least one. */
+  async list(queue: Queue, state: 'ready' | 'delayed', limit: Inspection['limit']): Promise<ListedMessage[]> {
+    const page = (await this.#read(queue, ['inspect', { queue: idOf(queue), state, limit }], false)) as InspectedPage &
+      Page;
+    return page.keys.map(([dueAt], i) => Object.assign(page.messageAt(i), state === 'delayed' && { dueAt }));
   }
 
   /** Like `peek`, but with the position of each message, for operators. */
@@ -402,7 +487,7 @@ export class Engine implements FullQueueEngine {
   async commit(transaction: QueueTransaction): Promise<void> {
     try {
       if (transaction?.publish?.length && this.#isFull) throw this.blockedError();
-      await commitTransaction(transaction, this.shards, this.topology, this.#lifetime, this.#limits, (queues) =>
+      await commitTransaction(transaction, this.shards, this.topology, this.lifetime, this.#limits, (queues) =>
         this.#findDeleted(queues),
       );
     } catch (error) {
@@ -445,13 +530,13 @@ export class Engine implements FullQueueEngine {
   }
 
   async close(): Promise<void> {
-    if (this.#lifetime.isClosed) return;
-    const { environment } = this.#lifetime;
+    if (this.lifetime.isClosed) return;
+    const { environment } = this.lifetime;
     const closed = Promise.all([
       this.topology.close(),
       ...this.shards.all.map(({ lastSession }) => lastSession?.close()),
     ]);
-    this.#lifetime.close();
+    this.lifetime.close();
     await new Promise<void>((resolve) => {
       const timer = environment.after(CLOSE_MS, resolve);
       void closed.then(() => {
@@ -459,6 +544,52 @@ export class Engine implements FullQueueEngine {
         resolve();
       });
     });
+  }
+
+  /** The queue that a caller means, if it has given a handle, or a name that this node's current topology has. */
+  #known(given: string | Queue): Queue | undefined {
+    if (typeof given !== 'string') return given ?? (idOf(given) as never);
+    return this.topology.isCurrent ? this.topology.queue(check('queue name', given, NAME)) : undefined;
+  }
+
+  /** @throws VarveError UNKNOWN_QUEUE; TIMEOUT without a majority */
+  async #whenKnown(name: string): Promise<Queue> {
+    await this.topology.whenCurrent({}, CURRENT_MS);
+    const queue = this.topology.queue(name);
+    if (queue === undefined) throw unknownQueue(name);
+    return queue;
+  }
+
+  /** A message that must wait for the topology keeps those after it waiting too, so that their order holds. */
+  #publishByName(name: string, message: Message, options: JobPublishOptions | undefined): Promise<boolean> {
+    const queue = this.#waitingByName === undefined ? this.#known(name) : undefined;
+    if (queue !== undefined) return this.publish([queue], message, options);
+    checkMessage(message);
+    const copy = { ...message, body: Buffer.from(message.body) };
+    const found = Promise.allSettled([this.#waitingByName, this.#whenKnown(name)]);
+    this.#waitingByName = found;
+    return found.then(([, result]) => {
+      if (this.#waitingByName === found) this.#waitingByName = undefined;
+      if (result.status === 'fulfilled') return this.publish([result.value], copy, options);
+      if (options?.skipDeleted && result.reason.code === 'UNKNOWN_QUEUE') return true;
+      throw result.reason;
+    });
+  }
+
+  async #publishReporting(
+    queues: readonly Queue[],
+    message: Message,
+    needsQueues: boolean,
+    onDuplicate: () => void,
+  ): Promise<boolean> {
+    if (!supports(this.#node.cluster.view.featureLevel, 'queue-clients')) {
+      const needs = `needs feature level ${FEATURES['queue-clients']}: finish the upgrade of all nodes`;
+      throw new VarveError('UNSUPPORTED_VERSION', `onDuplicate ${needs}`);
+    }
+    const stored = await this.#publish(queues, message, needsQueues, NO_CLIENT, true);
+    if (stored === 'UNKNOWN_QUEUE') throw new VarveError(stored, `a queue of the message ${DELETED}`);
+    if (stored === 'duplicate') callSafely(onDuplicate, this.#onError);
+    return stored !== false;
   }
 
   /**
@@ -486,7 +617,7 @@ export class Engine implements FullQueueEngine {
   async #findDeleted(queues: readonly Queue[]): Promise<Queue | undefined> {
     for (const [{ handle }, ids] of this.shards.group(queues)) {
       const ask = (): Promise<unknown> => handle.ask(['stats', ids]);
-      const stats = (await this.#lifetime.retry('looking for deleted queues', ask)) as (QueueStats | undefined)[];
+      const stats = (await this.lifetime.retry('looking for deleted queues', ask)) as (QueueStats | undefined)[];
       const deleted = ids.find((_, i) => !stats[i]);
       if (deleted !== undefined) return queues.find(({ id }) => id === deleted);
     }
@@ -498,6 +629,7 @@ export class Engine implements FullQueueEngine {
     message: Message,
     needsQueues: boolean,
     origin: Origin,
+    reportsDuplicate = false,
   ): Promise<AnswerOf<'publish'>> {
     checkMessage(message);
     if (this.#isFull) {
@@ -511,17 +643,26 @@ export class Engine implements FullQueueEngine {
         const shard = this.shards.of(queues[0]);
         const { id, settings }: Queue = queues[0];
         const needsId = settings === undefined || settings.deduplicationMs !== undefined;
-        return this.#store(shard, [id], encode(message, this.#limits, room, needsId), needsQueues, origin);
+        return this.#store(
+          shard,
+          [id],
+          encode(message, this.#limits, room, needsId),
+          needsQueues,
+          origin,
+          reportsDuplicate,
+        );
       } finally {
         this.#room = room;
       }
     }
     const targets = this.shards.group(queues);
     const encoded = encode(message, this.#limits);
-    const answers = targets.map(([shard, ids]) => this.#store(shard, ids, encoded, needsQueues, origin));
+    const answers = targets.map(([shard, ids]) =>
+      this.#store(shard, ids, encoded, needsQueues, origin, reportsDuplicate),
+    );
     if (answers.length === 1) return answers[0]!;
-    const answer = Promise.all(answers).then((all) =>
-      all.includes('UNKNOWN_QUEUE') ? 'UNKNOWN_QUEUE' : all.every(Boolean),
+    const answer = Promise.all(answers).then(
+      (all) => (['UNKNOWN_QUEUE', false, 'duplicate'] as const).find((each) => all.includes(each)) ?? true,
     );
     answer.catch(() => {});
     return answer;
@@ -561,10 +702,15 @@ export class Engine implements FullQueueEngine {
     encoded: Encoded,
     needsQueues: boolean,
     origin: Origin,
+    reportsDuplicate: boolean,
   ): Promise<AnswerOf<'publish'>> {
     const { envelope } = encoded;
     const answer = session.submitChange<'publish'>(
-      needsQueues ? ['publish', ids, envelope, true] : ['publish', ids, envelope],
+      reportsDuplicate
+        ? ['publish', ids, envelope, needsQueues, true]
+        : needsQueues
+          ? ['publish', ids, envelope, true]
+          : ['publish', ids, envelope],
       origin,
       session.sendChunks(encoded),
     );
@@ -624,14 +770,10 @@ export class Engine implements FullQueueEngine {
   }
 
   /** Asks the shard for messages, after this node's earlier commands, and reads them. Each is decoded on demand. */
-  async #read(
-    queue: Queue,
-    question: ShardQuestion,
-    zeroCopy: boolean,
-  ): Promise<BrowsePage & { messageAt(i: number): QueuedMessage }> {
+  async #read(queue: Queue, question: ShardQuestion, zeroCopy: boolean): Promise<Page> {
     const { lastSession, handle, reader } = this.shards.of(queue);
     await lastSession?.idle();
-    return this.#lifetime.retry(`queue ${JSON.stringify(queue.name)}`, async () => {
+    return this.lifetime.retry(`queue ${JSON.stringify(queue.name)}`, async () => {
       const given = (await handle.ask(question)) as BrowsePage | MessageRow[] | ShardErrorCode | null;
       if (question[0] === 'inspect' && given === 'UNKNOWN_QUEUE') {
         throw new VarveError('UNSUPPORTED_VERSION', `node ${handle.leader} runs an older release: finish the upgrade`);

@@ -1,4 +1,5 @@
 /** Sets up the queue engine on a node: its state machines, its topics, and one engine for all brokers of the node. */
+import { serveClients } from './service/serve-clients.js';
 import {
   type CreateTopicOptions,
   ensureInternalTopic,
@@ -10,7 +11,7 @@ import {
 import { queueActivity } from './activity.js';
 import { serveAdministration } from './administration.js';
 import { asError, callSafely } from '../diagnostics/callback-errors.js';
-import { checkFields, FUNCTION, integer, isObject } from '../errors/arguments.js';
+import { checkFields, FUNCTION, integer } from '../errors/arguments.js';
 import { QUEUE_TOPICS, TOPOLOGY_TOPIC } from './disk-alarm.js';
 import { Engine } from './engine.js';
 import { shardShareBytes } from './hold-quotas.js';
@@ -23,7 +24,6 @@ import { shardCounts } from './shards.js';
 import { TopologyMachine } from './topology/topology-machine.js';
 import type { QueueEngineOptions, QueueMachineOptions } from './contract/types.js';
 import { Lifetime } from './contract/waiting.js';
-import type { FullQueueEngine } from './contract/worker-types.js';
 
 const MIB = 1024 * 1024;
 const TOPOLOGY_KIND = 'queue-topology';
@@ -38,7 +38,7 @@ const LEVEL_WAIT = { totalMs: 5000, stepMs: 10 };
 /** Segment size limits. Space is freed a segment at a time, so a small disk gets smaller segments. */
 const SEGMENT = { maxBytes: 64 * MIB, minBytes: MIB, perDisk: 64 };
 
-const engines = new WeakMap<Node, Promise<FullQueueEngine>>();
+const engines = new WeakMap<Node, Promise<Engine>>();
 
 /** The state machines of the engine, for `NodeOptions.machines`. A node that has them must also call `openQueues`. */
 export function queueMachines(options: QueueMachineOptions = {}): Record<string, MachineKind> {
@@ -58,17 +58,8 @@ export function queueMachines(options: QueueMachineOptions = {}): Record<string,
   };
 }
 
-/**
- * The queue engine of a node; later calls return the same one. The first node to open it creates its topics. It waits for a
- * majority of the nodes without a deadline, so start them all before awaiting it. The engine ends with the node.
- * @throws VarveError INVALID_ARGUMENT; INVALID_CONFIG if the node lacks `queueMachines`; UNSUPPORTED_VERSION; CLOSED
- */
-export function openQueues(node: Node, options: QueueEngineOptions = {}): Promise<FullQueueEngine> {
-  if (!isObject(node) || !isObject(node.options) || !('machines' in node.options)) {
-    const remote =
-      'A worker in another process connects to the AMQP listener (listenAmqp in varve/amqp) with any AMQP client';
-    return Promise.reject(new VarveError('INVALID_ARGUMENT', `openQueues needs a Node of this process. ${remote}`));
-  }
+/** The queue engine of a node: see `openQueues`. */
+export function openEngine(node: Node, options: QueueEngineOptions = {}): Promise<Engine> {
   let engine = engines.get(node);
   if (engine === undefined) {
     engine = open(node, options);
@@ -78,11 +69,12 @@ export function openQueues(node: Node, options: QueueEngineOptions = {}): Promis
   return engine;
 }
 
-async function open(node: Node, options: QueueEngineOptions): Promise<FullQueueEngine> {
+async function open(node: Node, options: QueueEngineOptions): Promise<Engine> {
   checkFields('queue options', options, { shards: integer(1, MAX_SHARDS), onError: FUNCTION });
   if (!(SHARD_KIND in node.options.machines && TOPOLOGY_KIND in node.options.machines)) {
     throw new VarveError('INVALID_CONFIG', 'this node cannot run queues: start it with { machines: queueMachines() }');
   }
+  const clients = serveClients(node, () => openEngine(node));
   const { shards: configured = node.options.queueShards, onError: given } = options;
   const log = ({ message, stack }: Error): void =>
     node.options.onEvent({ level: 'warn', event: 'queue-work-failed', details: { message, stack } });
@@ -123,6 +115,7 @@ async function open(node: Node, options: QueueEngineOptions): Promise<FullQueueE
   node.addReadinessCheck(queueReadiness(node, engine, lifetime));
   await engine.topology.whenCurrent();
   await whenLevelHasRisen(node, lifetime);
+  clients.engine = engine;
   return engine;
 }
 

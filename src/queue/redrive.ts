@@ -2,6 +2,8 @@
  * Moves ready messages from one queue to another, for operators. A message is taken only once its target is known to have room, and
  * leaves its queue only after the target has stored it. A failure in between leaves it in both.
  */
+import { check, integer } from '../errors/arguments.js';
+import type { Origin } from '../concurrency/change-origin.js';
 import { VarveError } from '../main.js';
 import { encodeMessage } from './contract/message-format.js';
 import type { Message, Queue } from './contract/types.js';
@@ -9,6 +11,7 @@ import type { Engine } from './engine.js';
 import type { Place } from './shard/shard-commands.js';
 
 const REFUSALS = ['NOT_AUTHORIZED', 'UNKNOWN_QUEUE', 'INVALID_ARGUMENT', 'BATCH_TOO_LARGE', 'TRANSACTION_ABORTED'];
+const HEAD_MESSAGES = 256;
 const NO_BODY = Buffer.alloc(0);
 
 export interface Candidate {
@@ -92,7 +95,7 @@ export class Redrive {
 
   /** Moves messages to one target, in several rounds if they share a group, which is handed out one at a time. */
   async #moveTo(target: Queue, candidates: readonly Candidate[]): Promise<void> {
-    const { maxDeliveries = Infinity } = this.#engine.settingsInForce(this.#source);
+    const { maxDeliveries = Infinity } = this.#engine.settingsInForce(await this.#engine.withRevision(this.#source));
     for (let rest = candidates; rest.length > 0; ) {
       const groups = new Set<string>();
       const round = new Set(
@@ -154,6 +157,50 @@ export class Redrive {
     if (!(error instanceof VarveError && REFUSALS.includes(error.code))) throw error;
     this.skip(candidates, error);
   }
+}
+
+/**
+ * Moves messages from the head of a queue, stopping at the first that has no target queue. A message that cannot be moved causes an error
+ * only if no other was moved.
+ * @param targetOf finds a queue, and checks the caller's right on it
+ * @returns how many it has moved, at most `limit`
+ */
+export async function redriveHead(
+  engine: Engine,
+  source: Queue,
+  to: string | undefined,
+  limit: number,
+  targetOf: (name: string) => Queue,
+  origin: Origin,
+): Promise<number> {
+  check('limit', limit, integer(1));
+  if (to !== undefined) targetOf(to);
+  const head = await engine.head(source, Math.min(limit, HEAD_MESSAGES));
+  const end = head.findIndex(({ message }) => !engine.topology.queue(to ?? message.deadLetterQueue ?? ''));
+  if (end === 0) throw noTarget(source.name, head[0]!.message);
+  await engine.shards.of(source).handle.confirm(origin);
+  const redrive = new Redrive(engine, source);
+  await redrive.move(end < 0 ? head : head.slice(0, end), to, targetOf);
+  const { moved, kept, skipped } = redrive;
+  // Fail if messages were left in both queues, since the next call might copy them again.
+  if (kept > 0) {
+    const what = `${moved} more messages were copied, but ${kept} of them could not be removed from ${JSON.stringify(source.name)}`;
+    throw new VarveError('QUEUE_IN_USE', `${what}: stop its consumers`);
+  }
+  const refusal = skipped.find(({ error }) => error !== undefined)?.error;
+  if (moved === 0 && refusal !== undefined) throw refusal;
+  return moved;
+}
+
+function noTarget(name: string, { deadLetterQueue }: Message): VarveError {
+  const why =
+    deadLetterQueue === undefined
+      ? 'is not a dead letter'
+      : `came from the deleted queue ${JSON.stringify(deadLetterQueue)}`;
+  return new VarveError(
+    'UNKNOWN_QUEUE',
+    `the next message of ${JSON.stringify(name)} ${why}: name a queue with --to, or { to }`,
+  );
 }
 
 /** The message to republish. It always gets a `deadLetterQueue`, which keeps deduplication from dropping it as a repeat of itself. */

@@ -56,6 +56,10 @@ export class ShardDuties {
       ([version], running) => running.upgrade(version),
     );
     void this.#repeat(
+      ({ state }) => (state.workers.size > 0 ? [state] : []),
+      (_, running) => this.#shard.leases.enforce(running),
+    );
+    void this.#repeat(
       (machine) => adjustments.next(machine),
       (queues) => adjustments.correct(queues),
     );

@@ -4,6 +4,7 @@
  *
  * Deliveries are pulled by number, so a leader change neither repeats nor skips one.
  */
+import { withRevision } from './contract/revisions.js';
 import { NO_CLIENT, type Origin } from '../concurrency/change-origin.js';
 import { invariant, type MachineHandle, type MachineSession, Pacer, type Timer, VarveError } from '../main.js';
 import { check } from '../errors/arguments.js';
@@ -35,7 +36,7 @@ import type { ExtendableDelivery, Message, MessageFilter, Queue, TakeOptions } f
 import { isRecoverable, type Lifetime, Signal } from './contract/waiting.js';
 
 /** The most deliveries per `settle` command, which keeps it well below the batch size limit. */
-const SETTLE_DELIVERIES = 20_000;
+export const SETTLE_DELIVERIES = 20_000;
 /** The pacing cost of passing on one piece of a message, which a protocol may scan for each of its clients. */
 const PIECE_STEPS = 100;
 /**
@@ -48,7 +49,7 @@ const DELAYED_BATCH_COMMANDS = 64;
 /** A margin for clock skew: a timer that is due this soon may already be due by the leader's clock. */
 const CLOCK_MARGIN_MS = 1000;
 /** The reason for a rejection is cut to this many characters. */
-const MAX_DETAIL_LENGTH = 1024;
+export const MAX_DETAIL_LENGTH = 1024;
 const NO_OP: ShardCommand = ['settle', []];
 /** The commands that may go to the next session if this one has ended, since they name none of its consumers and deliveries. */
 const PORTABLE: ReadonlySet<CommandName> = new Set<CommandName>([
@@ -88,6 +89,16 @@ interface Unsent {
   send(): void;
 }
 
+/** The session that holds a delivery: this node's, or a client's. */
+export interface DeliveryHost {
+  supports(feature: Feature): boolean;
+  submit(command: CommandOf<'reject'> | CommandOf<'extend'>, body?: Buffer): Promise<boolean>;
+  settle(outcome: Outcome, number: number, mayWait: boolean, sharesAnswer: boolean): Promise<boolean>;
+  idle(): Promise<void>;
+}
+
+type DeliveryReceiver = Pick<Receiver, 'options' | 'onSettled'>;
+
 export class HeldDelivery implements ExtendableDelivery {
   readonly queue: Queue;
   declare readonly message: Message;
@@ -95,15 +106,20 @@ export class HeldDelivery implements ExtendableDelivery {
   readonly redeliveries: number;
   readonly failures: number;
   readonly ticket: number | undefined;
-  readonly #session: ShardSession;
-  readonly #receiver: Receiver;
+  readonly #session: DeliveryHost;
+  readonly #receiver: DeliveryReceiver;
   readonly number: number;
   readonly spent: number;
   #settledBy: 'call' | 'transaction' | undefined;
   #onSettlement: (() => void) | undefined;
 
-  constructor(session: ShardSession, receiver: Receiver, delivery: DeliveryRow, stored: StoredMessage) {
-    const { queue } = receiver;
+  constructor(
+    session: DeliveryHost,
+    receiver: DeliveryReceiver,
+    queue: Queue,
+    delivery: DeliveryRow,
+    stored: StoredMessage,
+  ) {
     const [number, _consumer, spent, row] = delivery;
     const [_pieces, storedAt, failures, _priority, seq] = row;
     this.queue = queue;
@@ -167,7 +183,7 @@ export class HeldDelivery implements ExtendableDelivery {
     this.noteSettlement('call');
     this.#receiver.onSettled?.();
     const body = Buffer.from(detail.slice(0, MAX_DETAIL_LENGTH).replace(/\p{Surrogate}$/u, ''));
-    return this.#session.submit<'reject'>(['reject', this.number], body).catch(() => false);
+    return this.#session.submit(['reject', this.number], body).catch(() => false);
   }
 
   async extend(ms?: number): Promise<boolean> {
@@ -176,7 +192,7 @@ export class HeldDelivery implements ExtendableDelivery {
       const needs = `needs feature level ${FEATURES['queue-workers']}: finish the upgrade of all nodes`;
       throw new VarveError('UNSUPPORTED_VERSION', `extending a delivery ${needs}`);
     }
-    return this.#session.submit<'extend'>(['extend', this.number, ms]).catch(() => false);
+    return this.#session.submit(['extend', this.number, ms]).catch(() => false);
   }
 
   #settle(outcome: Outcome): Promise<boolean> {
@@ -474,13 +490,17 @@ export class ShardSession {
             loaded,
           );
     const copies = this.#reader.areCopies(messages) ? messages : undefined;
+    const revisions = page.revisions && new Map(page.revisions);
     for (let i = 0; i < rows.length; i++) {
       const row = rows[i]!;
       const [number, consumer, _spent, [pieces]] = row;
       if (pieces.length > 1) await this.#pacer.pace(PIECE_STEPS * pieces.length);
       invariant(number > this.#after, 'a session receives each delivery once, in order');
       const receiver = this.receivers.get(consumer);
-      receiver?.receive(new HeldDelivery(this, receiver, row, messages[i]!), copies?.[i]);
+      if (receiver !== undefined) {
+        const queue = withRevision(receiver.queue, revisions?.get(consumer));
+        receiver.receive(new HeldDelivery(this, receiver, queue, row, messages[i]!), copies?.[i]);
+      }
       this.#after = number;
     }
     invariant(page.after >= this.#after, 'the feed of deliveries never goes back');

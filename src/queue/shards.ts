@@ -5,6 +5,7 @@
  * shard for each past shard count, and is looked for on the earlier ones first. That also fences them: they create no more queues
  * for a node that has yet to hear of the new number, so two shards never have the same name.
  */
+import { WorkerLeases } from './worker-leases.js';
 import { NO_CLIENT, type Origin } from '../concurrency/change-origin.js';
 import { type Feature, supports } from '../conventions/features.js';
 import { type MachineHandle, type Node, type TopicView, VarveError } from '../main.js';
@@ -27,6 +28,7 @@ export class Shard {
   readonly handle: MachineHandle<ShardMachine>;
   readonly reader: ShardReader;
   readonly absent: AbsentSessions;
+  readonly leases: WorkerLeases;
   lastSession: ShardSession | undefined;
   /** Whether every node supports a feature. */
   readonly supports: (feature: Feature) => boolean;
@@ -48,6 +50,7 @@ export class Shard {
     this.handle = node.machine(SHARD_TOPIC, index);
     this.reader = new ShardReader(node, index, lifetime);
     this.absent = new AbsentSessions(node, index, departures, lifetime);
+    this.leases = new WorkerLeases(this.handle, lifetime);
     this.supports = (feature) => supports(node.cluster.view.featureLevel, feature);
     this.#lifetime = lifetime;
     this.#onError = onError;

@@ -7,35 +7,58 @@
  *   runs on after its job has ended  its signal is aborted, and it still counts towards the concurrency
  *   runs on past a stop's deadline   its signal is aborted, and the job returns to the queue without counting as a failure
  */
-import { type Node, VarveError } from '../main.js';
+import { type NodeEvent, VarveError } from '../main.js';
 import { asError, callSafely } from '../diagnostics/callback-errors.js';
 import { check, checkFields, FUNCTION, integer } from '../errors/arguments.js';
 import { DELETED, NAME } from './contract/arguments.js';
-import type { DrainableConsumer, Queue } from './contract/types.js';
+import type { Queue, QueueSettings } from './contract/types.js';
 import { type Lifetime, Signal } from './contract/waiting.js';
 import type { Job, JobHandler, QueueWorker, WorkOptions } from './contract/worker-types.js';
-import type { Engine } from './engine.js';
 import { isExpectedRefusal, RETRY_MS } from './reconnecting-consumer.js';
 import { RunningHandlers } from './running-handlers.js';
 import { MAX_TIMER_MS, RunningJob } from './running-job.js';
-import { SHARD_KIND } from './shard-reader.js';
 import type { HeldDelivery } from './shard-session.js';
 
 const STOP_MS = 30_000;
-/** How long a stop waits for the shard to remove the consumer. Otherwise the consumer ends with this node's session. */
+/** How long a stop waits for the shard to remove the consumer. Otherwise the consumer ends with its session. */
 const CANCEL_MS = 1000;
-/** How often a busy worker checks that it can reach its shard. */
-const PROBE_MS = 1000;
+
+/** Where a worker gets its jobs: from its node's session (node-jobs.ts), or from a client's. */
+export interface JobSource {
+  readonly lifetime: Lifetime;
+  /** True while the source is closing, before its lifetime ends. */
+  readonly isClosed?: boolean;
+  readonly onError: (error: Error) => void;
+  readonly onEvent: (event: NodeEvent) => void;
+  /** The listener is called from the next turn of the event loop on. @throws VarveError UNKNOWN_QUEUE, and as `consume` */
+  subscribe(name: string, listener: JobListener): Promise<Subscription>;
+  /** Calls back when a queue of this name is added, if the source hears of that. @returns a function that ends the watch */
+  watch?(name: string, onAdded: () => void): () => void;
+  settingsInForce(queue: Queue): QueueSettings;
+}
+
+/** The worker, as one of its subscriptions sees it. */
+export interface JobListener {
+  readonly concurrency: number;
+  readonly handlers: RunningHandlers;
+  /** Resolves when the handler has ended. Never rejects. */
+  onDelivery(delivery: HeldDelivery): Promise<void>;
+  onEnd(reason: 'deleted' | 'denied' | 'lost'): void;
+  /** The shard has been silent for so long that it may have given the jobs to others. */
+  onCutOff(): void;
+  hasJobs(): boolean;
+  /** False once the subscription has ended, or the worker has stopped and has no jobs. */
+  isActive(): boolean;
+}
 
 /** One consumer of the worker. An outage or the queue's deletion ends it. */
-interface Subscription {
-  readonly queue: Queue;
-  readonly consumer: DrainableConsumer;
+export interface Subscription {
+  drain(): Promise<void>;
+  cancel(): Promise<void>;
 }
 
 export class Worker implements QueueWorker {
-  readonly #node: Node;
-  readonly #engine: Engine;
+  readonly #source: JobSource;
   readonly #lifetime: Lifetime;
   readonly #name: string;
   readonly #handler: JobHandler;
@@ -50,48 +73,29 @@ export class Worker implements QueueWorker {
   #subscription: Subscription | undefined;
   #isStopped = false;
 
-  constructor(
-    {
-      node,
-      engine,
-      lifetime,
-      onError,
-    }: { node: Node; engine: Engine; lifetime: Lifetime; onError(error: Error): void },
-    name: string,
-    handler: JobHandler,
-    options: WorkOptions,
-  ) {
+  constructor(source: JobSource, name: string, handler: JobHandler, options: WorkOptions) {
     check('queue name', name, NAME);
     check('handler', handler, FUNCTION);
     checkFields('work options', options, { concurrency: integer(1), onError: FUNCTION });
-    this.#node = node;
-    this.#engine = engine;
-    this.#lifetime = lifetime;
-    this.#onError = onError;
+    this.#source = source;
+    this.#lifetime = source.lifetime;
+    this.#onError = source.onError;
     this.#name = name;
     this.#handler = handler;
     this.#concurrency = options.concurrency ?? 1;
     this.#onJobError = options.onError;
-    this.#handlers = new RunningHandlers(lifetime, 'until-done');
+    this.#handlers = new RunningHandlers(source.lifetime, 'until-done');
   }
 
   /** @throws VarveError UNKNOWN_QUEUE, and as `consume` */
   async start(): Promise<void> {
-    const { topology } = this.#engine;
-    const what = `queue ${JSON.stringify(this.#name)}`;
-    const find = async (): Promise<Queue> => {
-      const queue = topology.queue(this.#name);
-      if (queue !== undefined) return queue;
-      if (topology.isCurrent) throw new VarveError('UNKNOWN_QUEUE', `${what} does not exist: declare() it first`);
-      throw new VarveError('NOT_ENOUGH_NODES', 'this node cannot reach a majority');
-    };
-    await this.#subscribe(await this.#lifetime.retry(what, find));
+    await this.#subscribe();
     void this.#keepSubscribed();
   }
 
   async stop(options: { readonly timeoutMs?: number | undefined } = {}): Promise<boolean> {
     checkFields('stop options', options, { timeoutMs: integer(0, MAX_TIMER_MS) });
-    const consumer = this.#subscription?.consumer;
+    const consumer = this.#subscription;
     const { environment } = this.#lifetime;
     const deadline = environment.monotonic() + (options.timeoutMs ?? STOP_MS);
     this.#isStopped = true;
@@ -110,65 +114,59 @@ export class Worker implements QueueWorker {
     return this.#handlers.count === 0;
   }
 
-  async #subscribe(queue: Queue): Promise<void> {
-    const consumer = await this.#engine.consume(queue, {
-      prefetch: this.#concurrency,
+  get #isClosed(): boolean {
+    return this.#lifetime.isClosed || this.#source.isClosed === true;
+  }
+
+  async #subscribe(): Promise<void> {
+    let hasEnded = false;
+    const subscription = await this.#source.subscribe(this.#name, {
+      concurrency: this.#concurrency,
       handlers: this.#handlers,
-      reconnect: false,
-      onDelivery: (delivery) => this.#run(delivery as HeldDelivery),
-      onCancel: (reason) => this.#onCancel(reason),
+      onDelivery: (delivery) => this.#run(delivery),
+      onEnd: (reason) => {
+        hasEnded = true;
+        this.#onEnd(reason);
+      },
+      onCutOff: () => this.#onCutOff(),
+      hasJobs: () => this.#jobs.size > 0,
+      isActive: () => !hasEnded && !(this.#isStopped && this.#jobs.size === 0),
     });
-    if (this.#isStopped) return consumer.cancel();
-    this.#subscription = { queue, consumer };
-    void this.#watchShard(this.#subscription);
+    if (this.#isStopped) return subscription.cancel();
+    this.#subscription = subscription;
   }
 
   async #keepSubscribed(): Promise<void> {
-    const { topology } = this.#engine;
-    const unwatch = topology.watch((change) => {
-      if (change.type === 'queue-added' && change.queue.name === this.#name) this.#changed.fire();
-    });
-    while (!this.#isStopped && !this.#lifetime.isClosed) {
-      const queue = topology.queue(this.#name);
+    const unwatch = this.#source.watch?.(this.#name, () => this.#changed.fire());
+    let reported: string | undefined;
+    while (!this.#isStopped && !this.#isClosed) {
       try {
-        if (this.#subscription === undefined && queue !== undefined) await this.#subscribe(queue);
+        if (this.#subscription === undefined) await this.#subscribe();
+        reported = undefined;
       } catch (error) {
-        const isExpected = isExpectedRefusal(error) || (error as VarveError).code === 'UNKNOWN_QUEUE';
-        if (!isExpected && !this.#lifetime.isClosed) this.#onError(error as Error);
+        const { code, message } = error as VarveError;
+        const isExpected = isExpectedRefusal(error) || code === 'UNKNOWN_QUEUE';
+        if (!isExpected && !this.#isClosed && message !== reported) this.#onError(error as Error);
+        reported = message;
       }
-      await this.#lifetime.wait(RETRY_MS, this.#changed);
+      // A worker with a subscription needs no timer, so a thousand idle ones cost nothing.
+      await this.#lifetime.wait(this.#subscription === undefined ? RETRY_MS : MAX_TIMER_MS, this.#changed);
     }
-    unwatch();
+    unwatch?.();
   }
 
-  #onCancel(reason: 'deleted' | 'lost'): void {
+  #onEnd(reason: Parameters<JobListener['onEnd']>[0]): void {
     this.#subscription = undefined;
     if (reason === 'deleted') this.#abortJobs('UNKNOWN_QUEUE', `is lost: the queue ${DELETED}`);
+    else if (reason === 'denied')
+      this.#abortJobs('NOT_AUTHORIZED', 'is lost: this client may no longer consume from the queue');
     else this.#onCutOff();
     this.#changed.fire();
   }
 
-  /**
-   * Aborts the jobs once the shard has not answered for `sessionTimeoutMs`. By then the shard may have ended this node's session and given
-   * the jobs to others, and a node that is cut off would not hear of that.
-   */
-  async #watchShard(subscription: Subscription): Promise<void> {
-    const lifetime = this.#lifetime;
-    const { handle } = this.#engine.shards.of(subscription.queue);
-    const silenceMs = this.#node.options.machines[SHARD_KIND]!.sessionTimeoutMs!;
-    while (this.#subscription === subscription && !(this.#isStopped && this.#jobs.size === 0)) {
-      await lifetime.wait(PROBE_MS);
-      if (lifetime.isClosed) return this.#onCutOff();
-      if (this.#jobs.size === 0) continue;
-      const probe = lifetime.retry('probing a shard', () => handle.ask(['stats', []]), silenceMs);
-      const answer = await lifetime.within(silenceMs, probe).catch(() => undefined);
-      if (answer === undefined && this.#subscription === subscription) this.#onCutOff();
-    }
-  }
-
   #onCutOff(): void {
-    if (this.#lifetime.isClosed) this.#abortJobs('CLOSED', 'has lost its worker, whose node is stopping');
-    else this.#abortJobs('SESSION_EXPIRED', 'is lost: this node was cut off from the cluster');
+    if (this.#isClosed) this.#abortJobs('CLOSED', 'has lost its worker, whose node or client is stopping');
+    else this.#abortJobs('SESSION_EXPIRED', 'is lost: this process was cut off from the cluster');
   }
 
   #abortJobs(code: VarveError['code'], what: string): void {
@@ -192,7 +190,8 @@ export class Worker implements QueueWorker {
     } catch (thrown) {
       error = asError(thrown);
     }
-    const maxDeliveries = (): number => this.#engine.settingsInForce(delivery.queue).maxDeliveries ?? Infinity;
+    const isSettled = delivery.settledBy === 'call';
+    const maxDeliveries = (): number => this.#source.settingsInForce(delivery.queue).maxDeliveries ?? Infinity;
     void running
       .finish(error, maxDeliveries)
       .catch((failure: Error) => {
@@ -203,16 +202,31 @@ export class Worker implements QueueWorker {
         this.#jobs.delete(running);
         this.#handlers.changed.fire();
       });
-    if (error !== undefined && !running.isAbort(error)) this.#report(error, running.job);
+    if (error !== undefined && !running.isAbort(error)) this.#report(error, running.job, isSettled);
   }
 
-  #report(error: Error, job: Job): void {
+  #report(error: Error, job: Job, isSettled: boolean): void {
     const onError = this.#onJobError;
     if (onError !== undefined) {
       callSafely(() => onError(error, job), this.#onError);
       return;
     }
-    const details = { queue: this.#name, redeliveries: job.redeliveries, message: error.message, stack: error.stack };
-    this.#node.options.onEvent({ level: 'warn', event: 'job-failed', details });
+    const { id } = job.message;
+    const outcome = isSettled ? 'settled' : this.#outcomeOf(job);
+    const details = {
+      queue: this.#name,
+      id,
+      redeliveries: job.redeliveries,
+      outcome,
+      message: error.message,
+      stack: error.stack,
+    };
+    this.#source.onEvent({ level: 'warn', event: 'job-failed', details });
+  }
+
+  #outcomeOf({ queue, failures = 0 }: Job): 'retried' | 'dead-lettered' | 'dropped' {
+    const { maxDeliveries = Infinity, deadLetter } = this.#source.settingsInForce(queue);
+    if (failures + 1 < maxDeliveries) return 'retried';
+    return deadLetter === undefined ? 'dropped' : 'dead-lettered';
   }
 }

@@ -14,6 +14,15 @@ const RELEASED = { commit: 'af88ea51', level: 11 };
 
 /** The beginnings of the facts that were added since, each with the feature that the code asks for before it writes them. */
 const ADDED: Record<string, keyof typeof FEATURES> = {
+  'queue.revision': 'queue-revisions',
+  'shard.declare().queue.settings.revision': 'queue-revisions',
+  'shard.declare().revision': 'queue-revisions',
+  'shard.declare(2).revision': 'queue-revisions',
+  'topology.guarded<1><2><><1>.settings.revision': 'queue-revisions',
+  'topology.notices<2><><1>.settings.revision': 'queue-revisions',
+  'shard.publish(): "duplicate"': 'queue-clients',
+  'shard.publish(4)': 'queue-clients',
+  'shard.worker': 'queue-clients',
   'table.forget': 'table-purges',
   'tableCalls.append<6>': 'ordered-streams',
 };

@@ -46,7 +46,10 @@ export const EVENTS = {
   'kafka-config-ignored': 'A Kafka client set a config that has no effect here',
   'kafka-coordinator-full':
     'A coordinator refuses new groups or producers. Delete unused groups, or raise `--kafka-coordinator-max-bytes`',
-  'job-failed': 'The handler of a worker on a `queue` threw. The job is tried again, or becomes a dead letter',
+  'job-failed':
+    'The handler of a worker on a `queue` threw. The job has this `id`, if it was given one. Its `outcome` is `retried`, `dead-lettered` or `dropped`, or `settled` if the handler has decided that',
+  'queue-settings-differ':
+    'A program has declared a `queue` that exists with other settings, which it keeps. The `message` names both values, and says how to change them',
   'kafka-request-failed': 'A Kafka request failed unexpectedly. Report it with the `stack`',
   'deliveries-held-back': 'Unacknowledged messages fill their memory. Set a prefetch, or raise `--memory-limit-bytes`',
   'memory-alarm':

@@ -1,4 +1,5 @@
 /** The connection of `varve queue` to a node that runs the queue engine. */
+import { requireQueues } from '../../client/admin/queues.js';
 import { describeCluster } from '../../client/admin/topics.js';
 import { ClusterClient } from '../../client/cluster-client.js';
 import type { NodeLink } from '../../client/node-link.js';
@@ -7,7 +8,6 @@ import { resolveClientOptions } from '../../client/resolved-options.js';
 import { responseOf } from '../../cluster/machine/call-replies.js';
 import { VarveError } from '../../errors/errors.js';
 import { ADMIN_CHANNEL, type AdminRequests } from '../../queue/administration.js';
-import { SHARD_TOPIC } from '../../queue/shard-reader.js';
 import { FrameType } from '../../rpc/protocol.js';
 
 type Name = keyof AdminRequests;
@@ -26,12 +26,8 @@ export class QueueClient {
   }
 
   /** Fails fast if the cluster has no queue engine, since requests would otherwise be retried until the timeout. */
-  async connect(): Promise<void> {
-    await this.#cluster.requestAny('the topics', FrameType.Metadata, [[SHARD_TOPIC]]).catch((cause: VarveError) => {
-      if (cause.code !== 'UNKNOWN_TOPIC') throw cause;
-      const message = 'this cluster has no queues: start its nodes with a listener such as --amqp-listen';
-      throw new VarveError('UNKNOWN_QUEUE', message, { cause });
-    });
+  async connect(isCreating: boolean): Promise<void> {
+    await requireQueues(this.#cluster, isCreating);
     const nodes = (await describeCluster(this.#cluster)).nodes.filter(({ isUp }) => isUp);
     // A node with a queue listener may still be opening its engine, so wait for it.
     if (nodes.some(({ advertised }) => QUEUE_LISTENERS.some((name) => name in advertised))) return;

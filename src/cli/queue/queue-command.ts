@@ -8,11 +8,26 @@ import { MAX_SHARDS } from '../../queue/shard/shard-commands.js';
 import { ask, type BrokerFlags, explained, print, tellIfNobodyAnswers, withBroker } from '../broker-command.js';
 import { QueueClient } from './queue-client.js';
 import { plural } from '../reports/plural.js';
-import { messageJson, queueJson, renderMessages, renderQueue, renderQueues } from './queue-report.js';
+import { messageJson, queueJson, renderFacts, renderMessages, renderQueue, renderQueues } from './queue-report.js';
 import { tlsOf } from '../tls-flags.js';
 
+const BACKOFF_HELP =
+  "how long a worker's failed job waits before each retry, such as 1000,60000; the last value repeats";
+const TIMEOUT_HELP = 'a delivery that is not settled within this time has failed';
+const NONE = 'none';
+
+type OrNone<T> = { readonly [Name in keyof T]: T[Name] | typeof NONE };
+
+const backoffArgument = (text: string): number[] => text.split(',').map((each) => integerArgument(0)(each.trim()));
+const orNone =
+  <T>(parse: (text: string) => T) =>
+  (text: string): T | typeof NONE =>
+    text === NONE ? NONE : parse(text);
+
 export function queueCommand(): Command {
-  const command = new Command('queue').description('create, inspect, publish to, purge, redrive and delete queues');
+  const command = new Command('queue').description(
+    'create, change, inspect, publish to, purge, redrive and delete queues',
+  );
   command.command('list').description('list all queues with their counts').action(list);
   command
     .command('describe')
@@ -55,8 +70,27 @@ export function queueCommand(): Command {
       'dead-letter a message after this many failed deliveries',
       integerArgument(1, 999_999_999),
     )
+    .option('--backoff-ms <list>', BACKOFF_HELP, backoffArgument)
+    .option('--ack-timeout-ms <n>', TIMEOUT_HELP, integerArgument(1))
     .option('--dead-letter-queue <queue>', 'an existing queue for its dead letters (default: they are dropped)')
     .action(create);
+  command
+    .command('alter')
+    .description('change how a queue retries its messages, and keep the messages; "none" removes a setting')
+    .argument('<queue>')
+    .option(
+      '--max-deliveries <n>',
+      'dead-letter a message after this many failed deliveries',
+      orNone(integerArgument(1, 999_999_999)),
+    )
+    .option('--backoff-ms <list>', BACKOFF_HELP, orNone(backoffArgument))
+    .option('--ack-timeout-ms <n>', TIMEOUT_HELP, orNone(integerArgument(1)))
+    .option('--dead-letter-queue <queue>', 'the queue for its dead letters')
+    .addHelpText(
+      'after',
+      '\nThis raises the revision of the queue by one. A declaration with a higher revision changes the settings again.\n\nExample:\n  $ varve queue alter mail --max-deliveries 5 --backoff-ms 1000,60000 --dead-letter-queue failed',
+    )
+    .action(alter);
   command
     .command('delete')
     .description('delete a queue and its messages')
@@ -114,13 +148,32 @@ async function purge(queue: string, flags: BrokerFlags): Promise<void> {
 }
 
 async function create(queue: string, flags: BrokerFlags & NewQueue): Promise<void> {
-  const { maxLength, maxDeliveries, deadLetterQueue } = flags;
-  const isNew = await withQueues(flags, (client) =>
-    client.change('create', queue, { maxLength, maxDeliveries, deadLetterQueue }),
-  );
+  const { maxLength, maxDeliveries, backoffMs, ackTimeoutMs, deadLetterQueue } = flags;
+  // An earlier release refuses a setting that it does not know, even one that is undefined.
+  const settings = {
+    maxLength,
+    maxDeliveries,
+    deadLetterQueue,
+    ...(backoffMs && { backoffMs }),
+    ...(ackTimeoutMs && { ackTimeoutMs }),
+  };
+  const isNew = await withQueues(flags, (client) => client.change('create', queue, settings), true);
   print(
     flags.json === true ? { queue, isNew } : isNew ? `created queue ${quoted(queue)}` : `queue ${quoted(queue)} exists`,
   );
+}
+
+async function alter(queue: string, flags: BrokerFlags & OrNone<NewQueue>, command: Command): Promise<void> {
+  const { maxDeliveries, backoffMs, ackTimeoutMs, deadLetterQueue } = flags;
+  const deadLetter =
+    deadLetterQueue === undefined || deadLetterQueue === NONE ? deadLetterQueue : { queue: deadLetterQueue };
+  const given = Object.entries({ maxDeliveries, backoffMs, ackTimeoutMs, deadLetter }).filter(
+    ([, value]) => value !== undefined,
+  );
+  if (given.length === 0) command.error('error: give a setting to change, such as --max-deliveries');
+  const changes = Object.fromEntries(given.map(([name, value]) => [name, value === NONE ? null : value]));
+  const settings = await withQueues(flags, (client) => client.change('alter', queue, changes));
+  print(flags.json === true ? { queue, settings } : `changed queue ${quoted(queue)}\n${renderFacts(settings)}`);
 }
 
 async function remove(
@@ -174,11 +227,15 @@ async function shards(count: number | undefined, flags: BrokerFlags): Promise<vo
   print(flags.json === true ? { shards } : `the queues have ${plural(shards, 'shard')}`);
 }
 
-async function withQueues<T>(flags: BrokerFlags, action: (client: QueueClient) => Promise<T>): Promise<T> {
+async function withQueues<T>(
+  flags: BrokerFlags,
+  action: (client: QueueClient) => Promise<T>,
+  isCreating = false,
+): Promise<T> {
   void tellIfNobodyAnswers(flags);
   const client = new QueueClient({ brokers: flags.broker, ...tlsOf(flags) });
   try {
-    await client.connect();
+    await client.connect(isCreating);
     return await action(client);
   } catch (error) {
     throw error instanceof VarveError ? explained(error, flags) : error;

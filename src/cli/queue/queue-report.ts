@@ -37,11 +37,14 @@ export function renderQueues(queues: readonly QueueSummary[]): string {
 
 export function renderQueue(queue: QueueSummary & Pick<Queue, 'settings'>): string {
   const { shard, isExclusive, readyBytes, topic, settings } = queue;
-  const facts = Object.entries({ topic, readyBytes, shard, exclusive: isExclusive, ...settings });
-  const lines = facts
+  return `${renderQueues([queue])}\n${renderFacts({ topic, readyBytes, shard, exclusive: isExclusive, ...settings })}`;
+}
+
+export function renderFacts(facts: object): string {
+  return Object.entries(facts)
     .filter(([, value]) => value !== undefined)
-    .map(([name, value]) => `${name}: ${JSON.stringify(value)}`);
-  return [renderQueues([queue]), ...lines].join('\n');
+    .map(([name, value]) => `${name}: ${JSON.stringify(value)}`)
+    .join('\n');
 }
 
 /** A body that is not UTF-8 is given in base64, and a 64-bit property as a string. */

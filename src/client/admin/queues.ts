@@ -1,4 +1,5 @@
 /** Sends `Admin`'s queue requests to the queue engine's administration channel (queue/administration.ts). */
+import { retry } from '../../concurrency/retry.js';
 import { responseOf } from '../../cluster/machine/call-replies.js';
 import { SHARD_TOPIC, shardCounts } from '../../controller/internal-topics.js';
 import { VarveError } from '../../errors/errors.js';
@@ -8,7 +9,8 @@ import type { ClusterClient } from '../cluster-client.js';
 import { describeCluster, listTopics } from './topics.js';
 
 const CHANNEL = 'queue-admin';
-const NO_QUEUES = 'this cluster has no queues: start its nodes with a listener such as --amqp-listen';
+const CLIENT_CHANNEL = 'queue-clients';
+const NO_QUEUES = 'this cluster has no queues: create one first';
 /** The timeout of a queue request. It is longer than the queue engine's own wait for a leader. */
 const CHANGE_TIMEOUT_MS = 60_000;
 /** The size limit of a message body, since the request travels in the header of a frame. */
@@ -28,6 +30,10 @@ export interface CreateQueueOptions {
   readonly maxPriority?: number | undefined;
   /** A message is dead-lettered when this many deliveries have failed. */
   readonly maxDeliveries?: number | undefined;
+  /** How long a worker's failed job waits before each retry. The last value repeats. */
+  readonly backoffMs?: readonly number[] | undefined;
+  /** A delivery that is not settled within this time has failed. */
+  readonly ackTimeoutMs?: number | undefined;
   /** An existing queue that receives this queue's dead letters. Default: they are dropped. */
   readonly deadLetterQueue?: string | undefined;
 }
@@ -48,13 +54,34 @@ export interface QueuePublication {
   readonly delayMs?: number | undefined;
 }
 
+/**
+ * Checks that the cluster has queues, since the search for the engine would otherwise retry until the timeout.
+ * @param isCreating the caller is about to create a queue, for which nodes without a broker's listener first create the shards
+ */
+export async function requireQueues(cluster: ClusterClient, isCreating: boolean): Promise<void> {
+  await cluster.requestAny('the topics', FrameType.Metadata, [[SHARD_TOPIC]]).catch(async (cause: VarveError) => {
+    if (cause.code !== 'UNKNOWN_TOPIC') throw cause;
+    if (!isCreating) throw new VarveError('UNKNOWN_QUEUE', NO_QUEUES, { cause });
+    const when = (error: VarveError): boolean => error.code === 'NOT_LEADER';
+    await retry(cluster.environment, { when, timeoutMs: CHANGE_TIMEOUT_MS }, () => startQueues(cluster));
+  });
+}
+
+async function startQueues(cluster: ClusterClient): Promise<void> {
+  const { nodes } = await describeCluster(cluster);
+  const link = await cluster.linkToAnswering((nodes.find(({ isUp }) => isUp) ?? nodes[0]!).id);
+  await link
+    .request(FrameType.ChannelCall, [CLIENT_CHANNEL, 0, ['start']], CHANGE_TIMEOUT_MS)
+    .catch((cause: VarveError) => {
+      if (!cause.message.includes('is not served')) throw cause;
+      const advice = 'upgrade its nodes, or start them with a listener such as --amqp-listen';
+      throw new VarveError('UNKNOWN_QUEUE', `this cluster has no queues, and cannot create any: ${advice}`, { cause });
+    });
+}
+
 /** Finds a node that runs the queue engine, and sends it the request without retrying. */
 export async function changeQueue<Answer>(cluster: ClusterClient, request: readonly unknown[]): Promise<Answer> {
-  // First check that the cluster has queues, or the search for the engine would retry until the timeout.
-  await cluster.requestAny('the topics', FrameType.Metadata, [[SHARD_TOPIC]]).catch((cause: VarveError) => {
-    if (cause.code !== 'UNKNOWN_TOPIC') throw cause;
-    throw new VarveError('UNKNOWN_QUEUE', NO_QUEUES, { cause });
-  });
+  await requireQueues(cluster, request[0] === 'create');
   const node = responseOf(
     await cluster.requestAny('the queue engine', FrameType.ChannelCall, [CHANNEL, 0, ['node']]),
   ) as number;

@@ -4,6 +4,7 @@
  * A client may give its request as a third field of the header instead. The body is then empty, or holds the `ChangeId` of an
  * administrative change (concurrency/change-origin.ts).
  */
+import type { SessionAccess } from '../../access/session-access.js';
 import type { Origin } from '../../concurrency/change-origin.js';
 import { type AbortOptions, unlessAborted } from '../../concurrency/abort.js';
 import type { FullClientAccess } from '../../access/broker-security.js';
@@ -29,13 +30,18 @@ export type ChannelHandler<Request, Response> = (
   client?: Pick<FullClientAccess, 'isDenied' | 'denied'>,
 ) => Response | Promise<Response>;
 
-/** Varve's own handlers also get the client's `Origin`. */
-export type ClientDenials = Parameters<ChannelHandler<never, never>>[2] & { readonly origin: Origin };
+/** Varve's own handlers also get the client's `Origin`, and all its rights. */
+export type ClientDenials = Parameters<ChannelHandler<never, never>>[2] & {
+  readonly origin: Origin;
+  readonly access?: SessionAccess['rights'];
+};
 
 /** Settings of `Channel.serve`. */
 export interface ChannelServeOptions {
   /** Clients with `admin` on the cluster may send requests too. Default false. */
   readonly admins?: boolean;
+  /** With `admins`: so may any other client, and the handler checks its rights. @internal */
+  readonly everyone?: boolean;
 }
 
 /** Named requests between nodes: docs/reference/broker-api.md. Requests and responses are plain data of up to 4 MiB. */
@@ -44,6 +50,8 @@ export class Channel<Request = unknown, Response = unknown> {
   readonly #cluster: Cluster;
   #handler: ChannelHandler<Request, Response> | undefined;
   #servesAdmins = false;
+  /** @internal */
+  servesEveryone = false;
 
   /** @internal */
   constructor(name: string, cluster: Cluster) {
@@ -62,6 +70,7 @@ export class Channel<Request = unknown, Response = unknown> {
     }
     this.#handler = handler;
     this.#servesAdmins = options.admins === true;
+    this.servesEveryone = options.everyone === true;
     return () => {
       if (this.#handler === handler) this.#handler = undefined;
     };
@@ -132,12 +141,19 @@ export class Channels {
   }
 
   /** Answers a ChannelCall frame, whose memory is not used after this returns. */
-  async serve(frame: Frame, from: number, clientOf: (identity: Buffer) => ClientDenials): Promise<Reply> {
+  async serve(
+    frame: Frame,
+    from: number,
+    clientOf: (identity: Buffer) => ClientDenials,
+    requireAdmin: () => void,
+  ): Promise<Reply> {
     const [name, crc, inline] = unpackHeader(frame.header);
     if (typeof name !== 'string') throw new VarveError('PROTOCOL_ERROR', 'malformed channel call');
     if (inline === undefined && crc !== crcOf(frame.body))
       throw new VarveError('CONNECTION_LOST', 'a channel call was corrupted in transit');
     const channel = this.#channels.get(name) ?? new Channel(name, this.#cluster);
+    // Any client may learn that a channel is not served, or one without `admin` would take a node without queues for a refusal.
+    if (this.#channels.has(name) && !channel.servesEveryone) requireAdmin();
     const request = inline === undefined ? Buffer.from(frame.body) : pack(inline, 'request');
     const identity = inline === undefined ? Buffer.alloc(0) : frame.body;
     const body = await channel.answer(request, from, from === 0 ? clientOf(identity) : undefined);

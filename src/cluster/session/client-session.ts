@@ -566,12 +566,17 @@ export class ClientSession {
   }
 
   async #channelCall(frame: Frame): Promise<void> {
-    this.#access.require('admin', undefined);
     const { channels, forwardingNode } = this.#host;
-    const { header, body } = await channels.serve(frame, forwardingNode, (identity) => ({
-      ...this.#access.denials,
-      origin: originOf(this.#connection, identity, this.#host.environment),
-    }));
+    const { header, body } = await channels.serve(
+      frame,
+      forwardingNode,
+      (identity) => ({
+        ...this.#access.denials,
+        access: this.#access.rights,
+        origin: originOf(this.#connection, identity, this.#host.environment),
+      }),
+      () => this.#access.require('admin', undefined),
+    );
     this.#connection.reply(FrameType.ChannelCallReply, frame.correlationId, header, [body]);
   }
 

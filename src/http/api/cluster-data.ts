@@ -1,5 +1,6 @@
 /** The cluster as the routes see it: sampled tables, and this node's queue engine. Nothing here checks rights. */
 import { setMaxListeners } from 'node:events';
+import { awaitsFirstQueue } from '../../queue/service/serve-clients.js';
 import { routerOf } from '../../exchange/open.js';
 import type { Router } from '../../exchange/routing/router.js';
 import type { Node } from '../../cluster/node/node.js';
@@ -77,13 +78,17 @@ export class ClusterData {
   }
 
   get hasQueues(): boolean {
-    return Object.keys(queueMachines()).every((kind) => kind in this.node.options.machines);
+    const hasMachines = Object.keys(queueMachines()).every((kind) => kind in this.node.options.machines);
+    return hasMachines && !awaitsFirstQueue(this.node);
   }
 
   /** @throws VarveError UNKNOWN_QUEUE unless `hasQueues`; TIMEOUT if the node has never had a quorum */
   async openQueues(): Promise<OpenQueues> {
     if (!this.hasQueues) {
-      throw new VarveError('UNKNOWN_QUEUE', 'this node has no queues: start it with a listener such as --amqp-listen');
+      throw new VarveError(
+        'UNKNOWN_QUEUE',
+        'this node has no queues: declare one with "varve queue create", or start it with a listener such as --amqp-listen',
+      );
     }
     this.#opened ??= routerOf(this.node).then(
       (router) => {

@@ -1,4 +1,5 @@
 /** Queues, their messages and their consumers. */
+import { within } from './survey.js';
 import { decodeTable } from '../../exchange/format/field-table.js';
 import { plainTable } from '../../exchange/routing/descriptions.js';
 import { isStream } from '../../exchange/routing/queue-declaration.js';
@@ -50,6 +51,8 @@ const CONSUMERS = new Listing<ConsumerRow, ConsumerSort>(
 
 const ref = text(100);
 
+const REVISION_WAIT_MS = 1000;
+
 export const queueRoutes = {
   'GET /v1/queues': {
     fields: { ...QUEUES.fields, vhost: optional(resourceName), deadLetters: optional(flag), internal: optional(flag) },
@@ -75,7 +78,12 @@ export const queueRoutes = {
     async handle({ queue: name }, call) {
       const { caller, data } = call;
       const queue = await queueFor(call, 'any', name);
-      const { metadata, ...settings } = (await data.openQueues()).engine.settingsInForce(queue);
+      const { engine } = await data.openQueues();
+      // Without the shard's leader, the settings are shown as they were first declared.
+      const revised = await within(data.node, REVISION_WAIT_MS, 'the shard', engine.withRevision(queue)).catch(
+        () => queue,
+      );
+      const { metadata, ...settings } = engine.settingsInForce(revised);
       const { rows, at, unreachable } = await data.queues.get();
       const row = rows.find((each) => each.name === name);
       if (row === undefined) throw new VarveError('UNKNOWN_QUEUE', `queue ${JSON.stringify(name)} has been deleted`);

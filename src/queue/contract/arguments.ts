@@ -1,4 +1,5 @@
 /** Validates callers' arguments. A bad value in a log would stop the state machine on every replica. */
+import type { JobPublishOptions, NewMessage } from './worker-types.js';
 import { type Feature, FEATURES, supports } from '../../conventions/features.js';
 import { VarveError } from '../../main.js';
 import { DEAD_LETTER_REASONS } from './message-format.js';
@@ -66,6 +67,7 @@ const SETTINGS: Rules<QueueSettings> = {
   deduplicationMs: PERIOD,
   autoDelete: BOOLEAN,
   expiresMs: PERIOD,
+  revision: integer(0),
   metadata: ANY,
 };
 
@@ -90,6 +92,7 @@ const SETTING_FEATURES: Readonly<Record<keyof QueueSettings, Feature>> = {
   deduplicationMs: 'state-machines',
   autoDelete: 'state-machines',
   expiresMs: 'state-machines',
+  revision: 'queue-revisions',
   metadata: 'state-machines',
 };
 
@@ -203,6 +206,24 @@ function isPlainlyValid(message: Message): boolean {
 
 function isOptionalText(value: unknown): boolean {
   return value === undefined || typeof value === 'string';
+}
+
+/** The message with its body as bytes. Any other fault is left to `checkMessage`. */
+export function withBytes(message: NewMessage): Message {
+  return (typeof message?.body === 'string' ? { ...message, body: Buffer.from(message.body) } : message) as Message;
+}
+
+export function checkPublishOptions(options: JobPublishOptions): void {
+  checkFields('publish options', options, { skipDeleted: BOOLEAN, onDuplicate: FUNCTION });
+}
+
+export function checkPeek(count: number, options: object): void {
+  check('count', count, integer(0, 1000));
+  checkFields('peek options', options, { state: oneOf(['ready', 'delayed']) });
+}
+
+export function checkRedrive(options: object): void {
+  checkFields('redrive options', options, { to: NAME, limit: integer(0) });
 }
 
 export function checkConsumer(options: ConsumeOptions): void {

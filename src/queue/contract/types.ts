@@ -107,6 +107,11 @@ export interface QueueSettings {
   readonly autoDelete?: boolean | undefined;
   /** The queue is deleted after this long without a consumer, an unsettled delivery, `get`, `declare` or `touch`. */
   readonly expiresMs?: number | undefined;
+  /**
+   * A declaration with a higher revision than the queue's (default 0) replaces its `maxDeliveries`, `backoffMs`, `ackTimeoutMs` and
+   * `deadLetter`, and removes those that it leaves out. Running jobs keep their deadlines. Needs feature level 12.
+   */
+  readonly revision?: number | undefined;
   /** The broker's own plain data, such as the arguments of the declaration. The engine does not interpret it. */
   readonly metadata?: unknown;
 }
@@ -129,7 +134,7 @@ export interface Queue {
   readonly id: number;
   /** The queue's name, of 1 to 1,024 characters. */
   readonly name: string;
-  /** The settings as declared. The queue of a `DeadLetter` has the adjusted ones. */
+  /** The settings as declared. `declare` and deliveries give the revised ones, and a `DeadLetter` the adjusted ones. */
   readonly settings: QueueSettings;
   /** The id of the queue's `QueueOwner`, if the queue is exclusive. The broker decides what other clients may do with it. */
   readonly owner: string | undefined;

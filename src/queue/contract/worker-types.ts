@@ -1,7 +1,18 @@
-/** The public interface of workers: docs/reference/queues.md#workers. */
-import type { ExtendableDelivery, QueueEngine } from './types.js';
+/** The public interface of applications and their workers: docs/reference/queues.md. */
+import type { ClientOptions, NodeEvent } from '../../main.js';
+import type {
+  Declaration,
+  ExtendableDelivery,
+  Message,
+  PublishOptions,
+  Queue,
+  QueuedMessage,
+  QueueEngine,
+  QueueSettings,
+  QueueStats,
+} from './types.js';
 
-/** The engine as `openQueues` gives it. New members go here, since adding them to `QueueEngine` would break its implementers. */
+/** The calls for brokers, and workers. New members go into `NodeQueues`, since adding them here would break implementers. */
 export interface FullQueueEngine extends QueueEngine {
   /**
    * Starts a worker, which calls the handler for each message of the queue with this name. It outlasts outages, and continues with a new
@@ -40,4 +51,107 @@ export interface QueueWorker {
    * @throws VarveError INVALID_ARGUMENT
    */
   stop(options?: { readonly timeoutMs?: number | undefined }): Promise<boolean>;
+}
+
+/** A message to publish. A text body is stored as UTF-8, and is delivered as a Buffer like any other. */
+export interface NewMessage extends Omit<Message, 'body'> {
+  /** The payload: up to 16 MiB, or 3 MiB from a client. */
+  readonly body: string | Uint8Array;
+}
+
+/** Options of `Queues.publish`. */
+export interface JobPublishOptions extends PublishOptions {
+  /**
+   * Called before `publish` resolves to true, if a queue has dropped the message because its `id` was stored within `deduplicationMs`.
+   * Needs feature level 12.
+   */
+  readonly onDuplicate?: (() => void) | undefined;
+}
+
+/** A message as `peek` lists it. */
+export interface ListedMessage extends QueuedMessage {
+  /** When a delayed message becomes ready, in milliseconds since 1970. */
+  readonly dueAt?: number | undefined;
+}
+
+/**
+ * The calls of an application, which are the same in a folder, from a client and on a node. Each takes a queue's name, or its handle from
+ * `declare`. A handle means only that queue, and not a later one of its name.
+ */
+export interface Queues {
+  /**
+   * Creates a queue unless the name exists. An existing queue keeps its settings, with a warning if the given ones differ, unless they have a
+   * higher `revision`.
+   * @throws VarveError INVALID_ARGUMENT, NOT_AUTHORIZED
+   */
+  declare(name: string, settings?: QueueSettings): Promise<Declaration>;
+  /**
+   * Stores a message in a queue, or in each of several. Calls for one queue take effect in call order.
+   * @returns true once it is flushed; false if a queue was full
+   * @throws VarveError UNKNOWN_QUEUE, BATCH_TOO_LARGE, DISK_FULL, NOT_AUTHORIZED; OUTCOME_UNKNOWN after 30 s without a leader
+   */
+  publish(queue: string | Queue | readonly Queue[], message: NewMessage, options?: JobPublishOptions): Promise<boolean>;
+  /** As `FullQueueEngine.work`. */
+  work(name: string, handler: JobHandler, options?: WorkOptions): Promise<QueueWorker>;
+  /** The counts of a queue. */
+  stats(queue: string | Queue): Promise<QueueStats>;
+  /**
+   * Lists up to `count` (at most 1,000) messages without taking them: the ready ones from the head, or the delayed ones that are due first.
+   * It lists fewer if they exceed 32 MiB, or 3 MiB for a client.
+   */
+  peek(
+    queue: string | Queue,
+    count: number,
+    options?: { readonly state?: 'ready' | 'delayed' },
+  ): Promise<ListedMessage[]>;
+  /**
+   * Moves the ready messages of a dead-letter queue back to the queues that they came from, or to the queue `to`, with new attempts.
+   * @returns how many it has moved, at most `limit`
+   */
+  redrive(queue: string | Queue, options?: { readonly to?: string; readonly limit?: number }): Promise<number>;
+  /** Drops the ready and delayed messages. @returns how many */
+  purge(queue: string | Queue): Promise<number>;
+  /** Deletes a queue. @returns how many messages were ready; @throws VarveError QUEUE_IN_USE, QUEUE_NOT_EMPTY */
+  delete(queue: string | Queue, options?: { readonly ifUnused?: boolean; readonly ifEmpty?: boolean }): Promise<number>;
+  /** Aborts the signals of running jobs, and releases the connections or the folder. Stop the workers first. */
+  close(): Promise<void>;
+}
+
+/** The queues of a node in this process: those of an application, and the calls for brokers. */
+export interface NodeQueues extends FullQueueEngine {
+  /** As `Queues.publish`. */
+  publish(queue: string | Queue | readonly Queue[], message: NewMessage, options?: JobPublishOptions): Promise<boolean>;
+  /** As `Queues.stats`. */
+  stats: Queues['stats'];
+  /** As `Queues.peek`. */
+  peek: Queues['peek'];
+  /** As `Queues.redrive`. */
+  redrive: Queues['redrive'];
+  /** As `Queues.purge`. */
+  purge: Queues['purge'] & QueueEngine['purge'];
+  /** As `Queues.delete`. */
+  delete: Queues['delete'] & QueueEngine['delete'];
+}
+
+/** What a folder and a client have in common. */
+export interface QueueEventOptions {
+  /** Receives log events, such as `job-failed` and `queue-settings-differ`. Default: those two, and errors, become warnings of the process. */
+  readonly onEvent?: ((event: NodeEvent) => void) | undefined;
+}
+
+/** Opens queues in a folder, which one process can have open at a time. */
+export interface FolderQueueOptions extends QueueEventOptions {
+  /** The folder, which is created if it is missing. */
+  readonly directory: string;
+}
+
+/** Opens the queues of a cluster. It needs feature level 12. */
+export interface ClientQueueOptions extends QueueEventOptions, Omit<ClientOptions, 'node'> {
+  /** Bootstrap servers, as "host:port". */
+  readonly brokers: readonly string[];
+  /**
+   * A worker keeps its jobs while this process is blocked or cut off for less than this. If the process dies, its jobs return to their queues
+   * after this long, counted again after an election. Default 30,000; from 1,000 to 3,600,000.
+   */
+  readonly leaseMs?: number | undefined;
 }

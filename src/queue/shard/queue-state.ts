@@ -4,6 +4,7 @@
  *
  * After any change the shard calls `dispatch`, which delivers what can be delivered and enforces the limits.
  */
+import type { Revision } from '../contract/revisions.js';
 import { invariant } from '../../main.js';
 import { type BlockMemory, messagesOf } from './block-memory.js';
 import type { HeapItem } from './heap.js';
@@ -73,6 +74,8 @@ export interface Consumer extends Holder {
   held: number;
   /** True between the `yield` and `resume` commands, while the consumer gets no messages. */
   hasYielded?: boolean;
+  /** True while the client of a worker session is not fetching its deliveries. */
+  isAway?: boolean;
   /** The sessions whose end the consumer waits for. It gets no messages meanwhile. */
   awaited?: readonly number[];
 }
@@ -154,8 +157,9 @@ export class QueueState implements HeapItem {
   /** The queue's `memoryBytes`, as counted in the shard's total. */
   countedBytes = 0;
   readonly declared: Queue;
+  revision: Revision | undefined = undefined;
   adjustment: QueueAdjustment | undefined = undefined;
-  /** The queue with its adjusted settings. */
+  /** The queue with its revised and adjusted settings. */
   queue: Queue;
   readonly counters: QueueCounters;
   /** Ready messages by priority, up to the highest one used. */
@@ -248,9 +252,27 @@ export class QueueState implements HeapItem {
 
   adjust(adjustment: QueueAdjustment | undefined): void {
     this.adjustment = adjustment;
-    this.#settings = { ...this.declared.settings, ...adjustment };
+    this.#settings = { ...this.declared.settings, ...this.revision, ...adjustment };
     this.queue = { ...this.declared, settings: this.#settings };
-    this.#settingsBytes = heapBytes(this.declared) + 2 * heapBytes(adjustment);
+    this.#settingsBytes =
+      heapBytes(this.declared) + 2 * heapBytes(adjustment) + (this.revision ? heapBytes(this.revision) : 0);
+  }
+
+  /** Replaces the revisable settings. The deliveries so far keep their deadlines, since their workers know no others. */
+  revise(revision: Revision): void {
+    const { ackTimeoutMs = Infinity } = this.#settings;
+    if (revision.ackTimeoutMs !== undefined && revision.ackTimeoutMs < ackTimeoutMs)
+      for (const hold of this.holds.values())
+        hold.extendedTo = Math.max(hold.extendedTo, hold.deliveredAt + ackTimeoutMs);
+    if (revision.ackTimeoutMs === undefined) this.counters.timeoutAt = Infinity;
+    this.revision = revision;
+    this.adjust(this.adjustment);
+  }
+
+  /** Whether `enqueue` would drop this message for its id. The retry of a message that its producer has stored is no such duplicate. */
+  isDuplicate({ id, producer, sequence }: Publication, now: number): boolean {
+    if (this.#settings.deduplicationMs === undefined || id === '' || (this.ids.get(id) ?? 0) <= now) return false;
+    return producer === '' || this.producers.search(producer, sequence, now) !== 'stored';
   }
 
   lane(priority: number): MessageList {
@@ -578,6 +600,7 @@ export class QueueState implements HeapItem {
       const { held, prefetch, spent, limit, priority } = consumer;
       if (
         consumer.hasYielded ||
+        consumer.isAway ||
         consumer.awaited?.length ||
         (held > 0 && (spent >= limit || (prefetch > 0 && held >= prefetch)))
       )

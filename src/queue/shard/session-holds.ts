@@ -21,6 +21,10 @@ export class SessionHolds {
   #headBytes = 0;
   #messageBytes = 0;
 
+  get size(): number {
+    return this.#count;
+  }
+
   /** The memory that the deliveries take on the session's node. */
   get bytes(): number {
     return this.#count * DELIVERY_BYTES + 2 * this.#headBytes + (this.quota?.withBodies ? this.#messageBytes : 0);

@@ -1,8 +1,10 @@
 /**
  * The commands of a shard's log, and the constants that their meaning depends on. They are stored, so they can only be
- * extended: a new command or rule needs a new version of the state machine. All commands are submitted through a
- * session.
+ * extended: a new command or rule needs a new version of the state machine. All commands but `worker` are submitted
+ * through a session.
  */
+import type { Revision } from '../contract/revisions.js';
+import type { WorkerStep } from './worker-sessions.js';
 import { SHARD_FEATURES } from '../../conventions/machine-features.js';
 import type { Queue, QueueAdjustment, QueueSettings, QueueStats, RemoteClient } from '../contract/types.js';
 
@@ -105,9 +107,15 @@ export interface ShardCommands {
   chunk(index: number): void;
   /**
    * @param needsQueues whether to report a deleted queue; the others get the message either way. Needs the feature 'queue-workers'.
+   * @param reportsDuplicate whether to report that a queue has dropped the message for its id. Needs the feature 'queue-clients'.
    * @returns false if a queue was full
    */
-  publish(queues: readonly number[], envelope: Envelope, needsQueues?: boolean): boolean | 'UNKNOWN_QUEUE';
+  publish(
+    queues: readonly number[],
+    envelope: Envelope,
+    needsQueues?: boolean,
+    reportsDuplicate?: boolean,
+  ): boolean | 'UNKNOWN_QUEUE' | 'duplicate';
   /** @returns the message's ticket; 0 if the log refused a piece */
   deposit(queue: number, envelope: Envelope): number | ShardErrorCode;
   /**
@@ -168,6 +176,11 @@ export interface ShardCommands {
   reject(delivery: number): boolean;
   /** Gives a delivery at least this much more time; by default the queue's `ackTimeoutMs`. @returns as `reject` */
   extend(delivery: number, ms?: number): boolean;
+  /**
+   * A step of a client's worker session. It is the one command that needs no node's session.
+   * @returns the answer of the command that it runs; 'ended' if there is no such session
+   */
+  worker(key: string, step: WorkerStep): unknown;
   /** Settles a message by its ticket. */
   redeem(queue: number, ticket: number, outcome: 'ack' | 'reject'): boolean | ShardErrorCode;
 
@@ -213,6 +226,7 @@ export interface Declared {
   readonly isNew: boolean;
   readonly stats: QueueStats;
   readonly notice: number;
+  readonly revision?: Revision;
 }
 
 /** Tells the topology of a new queue, or of the id of a deleted one. Numbered from 1 in each shard. */

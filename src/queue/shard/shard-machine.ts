@@ -1,4 +1,6 @@
 /** The state machine of a shard: its state, the reads of it, and signals for the code on this node that waits for changes. */
+import type { Revision } from '../contract/revisions.js';
+import type { WorkerSession } from './worker-sessions.js';
 import type { Entry, PartedStateMachine, SessionInfo } from '../../main.js';
 import { firstNeeded, LogSpace, type SpaceSnapshot } from './log-space.js';
 import { type MessageRef, piecesOf } from './message-ref.js';
@@ -21,7 +23,7 @@ import { Signal } from '../contract/waiting.js';
 
 /** The limits of one page of the delivery feed. */
 const FEED = { messages: 1024, bytes: 8 * 1024 * 1024 };
-const PEEK_BYTES = 32 * 1024 * 1024;
+export const PEEK_BYTES = 32 * 1024 * 1024;
 /** The size of the pool of signals that wake filtered consumers. Several queues share one signal. */
 const QUEUE_SIGNALS = 61;
 
@@ -67,6 +69,7 @@ export interface QueueUsage {
   readonly storedBytes: number;
   /** Dead letters that have not reached their targets. */
   readonly deadLetters: number;
+  readonly revision?: Revision;
 }
 
 export interface BrowsePosition {
@@ -82,7 +85,15 @@ export interface BrowsePage {
 }
 
 /** A page of a session's deliveries, with the next `after` position and the memory of all its unsettled deliveries. */
-export type FeedPage = { readonly rows: DeliveryRow[]; readonly after: number; readonly heldBytes?: number } | 'ended';
+export type FeedPage =
+  | {
+      readonly rows: DeliveryRow[];
+      readonly after: number;
+      readonly heldBytes?: number;
+      /** The revisions of the rows' queues, by consumer, if any has one. */
+      readonly revisions?: readonly (readonly [consumer: number, Revision])[];
+    }
+  | 'ended';
 
 export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, ShardPart> {
   readonly version = SHARD_VERSION;
@@ -97,6 +108,8 @@ export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, S
   readonly hasLetters = new Signal();
   readonly hasGrown = new Signal();
   readonly #scanSignals = Array.from({ length: QUEUE_SIGNALS }, () => new Signal());
+  /** The signals of the worker sessions that have been polled on this node, by session id. */
+  readonly #workerSignals = new Map<number, Signal>();
   readonly #reclaimBytes: number;
   readonly #unpackedBytes: number | undefined;
 
@@ -140,6 +153,12 @@ export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, S
     this.#signal(-1);
   }
 
+  /** Ends the polls, so that their clients find the next leader. */
+  follow(): void {
+    for (const signal of this.#workerSignals.values()) signal.fire();
+    this.#workerSignals.clear();
+  }
+
   releaseTo(): number {
     return firstNeeded(this.state);
   }
@@ -176,11 +195,11 @@ export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, S
     return { rows: firstRows(browsed(state, withHeld, from), FEED), end: from.end };
   }
 
-  usageOf({ queue, lanes, delayed, waiting, holds }: QueueState): QueueUsage {
+  usageOf({ queue, lanes, delayed, waiting, holds, revision }: QueueState): QueueUsage {
     const letters = this.state.outbox.sources.get(queue.id)?.letters;
     let storedBytes = lanes.reduce((sum, { size }) => sum + size, delayed.size + waiting.size + (letters?.size ?? 0));
     for (const { message } of holds.values()) storedBytes += message.size;
-    return { storedBytes, deadLetters: waiting.length + (letters?.length ?? 0) };
+    return { storedBytes, deadLetters: waiting.length + (letters?.length ?? 0), ...(revision && { revision }) };
   }
 
   /** A session's next deliveries. Any replica can answer, since it has a prefix of the committed deliveries. */
@@ -190,18 +209,20 @@ export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, S
     if (!sessions.has(session)) return last.offset >= offset ? 'ended' : { rows: [], after };
     const heldBytes = sessions.get(session)!.holds.bytes;
     const rows: DeliveryRow[] = [];
+    let revisions: Map<number, Revision> | undefined;
     let [bytes, lastOffset] = [0, -1];
     for (const hold of holds.values(after + 1)) {
       if (hold.session !== session) continue;
       // The deliveries of a message that went to many queues share one read.
       const isRepeat = hold.message.offset === lastOffset;
       if (rows.length >= FEED.messages || (bytes >= FEED.bytes && !isRepeat))
-        return { rows, after: rows.at(-1)![0], heldBytes };
+        return { rows, after: rows.at(-1)![0], heldBytes, ...listed(revisions) };
       rows.push([hold.number, hold.id, hold.spent, rowOf(hold.message)]);
+      if (hold.queue.revision !== undefined) revisions = (revisions ?? new Map()).set(hold.id, hold.queue.revision);
       if (!isRepeat) bytes += hold.message.size;
       lastOffset = hold.message.offset;
     }
-    return { rows, after: Math.max(after, last.delivery), heldBytes };
+    return { rows, after: Math.max(after, last.delivery), heldBytes, ...listed(revisions) };
   }
 
   /** Messages of one priority that a consumer's filter has to check. Any replica can answer. */
@@ -214,6 +235,12 @@ export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, S
       if (rows.length > 0) return rows;
     }
     return [];
+  }
+
+  /** Fires when a poll of this worker session may have something to answer, so that a delivery wakes no other. */
+  workerSignal({ id }: WorkerSession): Signal {
+    if (!this.#workerSignals.has(id)) this.#workerSignals.set(id, new Signal());
+    return this.#workerSignals.get(id)!;
   }
 
   /** Fires when `scan` may have more for a consumer of this queue. */
@@ -238,8 +265,17 @@ export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, S
     this.#signal(-1);
   }
 
+  #signalWorker(id: number): void {
+    this.#workerSignals.get(id)?.fire();
+    if (this.state.workers.withId(id) === undefined) this.#workerSignals.delete(id);
+  }
+
   #signal(lastDelivery: number): void {
-    const { last, outbox, toScan } = this.state;
+    const { last, outbox, toScan, workers } = this.state;
+    if (workers.changed.size > 0) {
+      for (const id of workers.changed) this.#signalWorker(id);
+      workers.changed.clear();
+    }
     if (toScan.size > 0) {
       for (const queue of toScan) this.scanSignal(queue).fire();
       toScan.clear();
@@ -249,6 +285,10 @@ export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, S
     this.#signalledNotice = last.notice;
     if (outbox.sources.size > 0) this.hasLetters.fire();
   }
+}
+
+function listed(revisions: Map<number, Revision> | undefined): Pick<Exclude<FeedPage, 'ended'>, 'revisions'> {
+  return revisions === undefined ? {} : { revisions: [...revisions] };
 }
 
 function holdersOf({ holds }: ShardState, session: number): HolderRow[] {

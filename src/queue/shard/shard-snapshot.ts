@@ -2,6 +2,8 @@
  * Converts a shard's state to and from snapshot parts, which are a stored format. A part is a kind and a list of items,
  * and a kind may repeat. Each `queue`, `source` and `deleted` part is followed by the parts that belong to it.
  */
+import type { Revision } from '../contract/revisions.js';
+import type { WorkerSession } from './worker-sessions.js';
 import { type BlockSnapshot, MessageList } from './message-list.js';
 import { packRefs, unpackRefs } from './message-ref.js';
 import {
@@ -24,6 +26,7 @@ interface Items {
   head: { readonly last: ShardState['last']; readonly lastLetter: number; readonly floors: [number, number][] };
   session: { readonly id: number; chunks: number[]; staged: Publication[]; readonly copies: [number, number][] };
   quota: readonly [session: number, quota: HoldQuota];
+  worker: WorkerSession;
   ending: readonly [session: number, delivery: number];
   restUntil: number;
   work: readonly [at: number, work: number];
@@ -36,6 +39,7 @@ interface Items {
   leftovers: BlockSnapshot;
   arrived: readonly [queue: number, floor: number, highest: number, numbers: number[]];
   queue: { readonly queue: Queue; readonly counters: QueueCounters; readonly due: number };
+  revision: Revision;
   adjustment: QueueAdjustment;
   consumer: Consumer;
   ready: readonly [priority: number, block: BlockSnapshot];
@@ -71,6 +75,7 @@ export function* snapshotOf(state: ShardState): Iterable<StatePart> {
     yield ['session', [{ id, chunks, staged, copies: [...copies] }]];
     if (holds.quota !== undefined) yield ['quota', [[id, holds.quota]]];
   }
+  yield* parts('worker', state.workers.values());
   yield* parts('ending', state.ending);
   if (state.restUntil > 0) yield ['restUntil', [state.restUntil]];
   if (state.workAt > 0) yield ['work', [[state.workAt, state.work]]];
@@ -89,6 +94,7 @@ export function* snapshotOf(state: ShardState): Iterable<StatePart> {
     yield ['arrived', [[queue, floor, highest, [...numbers]]]];
   for (const {
     declared: queue,
+    revision,
     adjustment,
     counters,
     due,
@@ -102,6 +108,7 @@ export function* snapshotOf(state: ShardState): Iterable<StatePart> {
     sticky,
   } of state.queues.values()) {
     yield ['queue', [{ queue, counters, due }]];
+    if (revision !== undefined) yield ['revision', [revision]];
     if (adjustment !== undefined) yield ['adjustment', [adjustment]];
     yield* parts('consumer', consumers);
     for (const [priority, lane] of lanes.entries()) {
@@ -140,6 +147,7 @@ export function restorerOf(state: ShardState): (part: StatePart) => void {
     session: ({ id, chunks, staged, copies }) =>
       Object.assign(state.session(id), { chunks, staged, copies: new Map(copies) }),
     quota: ([session, quota]) => (state.session(session).holds.quota = quota),
+    worker: (worker) => state.workers.add(worker),
     ending: ([session, delivery]) => state.ending.set(session, delivery),
     restUntil: (time) => (state.restUntil = time),
     work: ([workAt, work]) => Object.assign(state, { workAt, work }),
@@ -161,6 +169,10 @@ export function restorerOf(state: ShardState): (part: StatePart) => void {
     queue({ queue, counters, due }) {
       current = state.addQueue(queue, counters);
       state.timers.set(current, due);
+    },
+    revision(revision) {
+      current.revision = revision;
+      current.adjust(undefined);
     },
     adjustment: (adjustment) => current.adjust(adjustment),
     consumer(consumer) {

@@ -2,6 +2,8 @@
  * The replicated state of one shard: its queues, and the sessions that use them. It is a pure function of the log. Messages are
  * assigned to consumers here, so a new leader knows every unsettled delivery.
  */
+import { isRevisable, revisionOf } from '../contract/revisions.js';
+import { type WorkerCommand, type WorkerSession, WorkerSessions, type WorkerStep } from './worker-sessions.js';
 import { type Entry, invariant } from '../../main.js';
 import { BlockMemory } from './block-memory.js';
 import { Heap } from './heap.js';
@@ -78,6 +80,8 @@ export class ShardState implements QueueHost {
   readonly last = { offset: -1, queue: 0, delivery: 0, notice: 0 };
   readonly queues = new Map<number, QueueState>();
   readonly sessions = new Map<number, Session>();
+  /** The sessions of clients' workers, by key. Each also has a `Session`. */
+  readonly workers = new WorkerSessions();
   /** The sessions that have ended and are still being removed, each with the number of the next delivery to look at. */
   readonly ending = new Map<number, number>();
   /** The waiting dead letters of deleted queues that have yet to return to the outbox, by queue id. */
@@ -115,7 +119,7 @@ export class ShardState implements QueueHost {
   }
 
   get memoryBytes(): number {
-    return this.blocks.bytes + this.#queueBytes + this.archive.memoryBytes;
+    return this.blocks.bytes + this.#queueBytes + this.archive.memoryBytes + this.workers.memoryBytes;
   }
 
   /** Brings a queue's part of `memoryBytes` up to date. */
@@ -130,17 +134,22 @@ export class ShardState implements QueueHost {
     const state = name === 'declare' ? this.#byName.get(key) : this.queues.get(key as number);
     // A queue with `expiresMs` always needs the write, since using it postpones its expiry.
     if (state === undefined || state.unusedAt !== Infinity || state.due <= now) return null;
-    if (name === 'declare') return [declaredOf(state, false)];
+    if (name === 'declare') return isRevising(state, command[2]) ? null : [declaredOf(state, false)];
     if (name === 'touch') return [state.stats];
     if (name === 'get' && state.ready === 0) return [null];
     return name === 'purge' && state.ready + state.delayed.length + state.waiting.length === 0 ? [0] : null;
   }
 
   apply(command: ShardCommand, entry: Entry): unknown {
-    if (entry.session === undefined) throw new Error('a shard takes commands only through a session');
-    const session = this.session(entry.session.id);
+    if (entry.session === undefined && command[0] !== 'worker')
+      throw new Error('a shard takes commands only through a session');
     this.#begin(entry);
     this.last.offset = entry.offset;
+    if (command[0] === 'worker') return this.#stepWorker(command[1], command[2], entry);
+    return this.#run(command, this.session(entry.session!.id), entry);
+  }
+
+  #run(command: Exclude<ShardCommand, CommandOf<'worker'>>, session: Session, entry: Entry): unknown {
     this.sender = session.id;
     this.archive.expire(entry.time);
     const name = command[0];
@@ -148,7 +157,7 @@ export class ShardState implements QueueHost {
     return (this.#handlers[name] as Handler<CommandName>)(command as never, session, entry);
   }
 
-  readonly #handlers: { readonly [Name in CommandName]: Handler<Name> } = {
+  readonly #handlers: { readonly [Name in Exclude<CommandName, 'worker'>]: Handler<Name> } = {
     declare: ([, name, settings, owner, adjustment, shards = 0], session) =>
       shards < this.shardCount && !this.#byName.has(name)
         ? null
@@ -172,11 +181,16 @@ export class ShardState implements QueueHost {
       if (index === 0) session.chunks = [];
       session.chunks.push(offset);
     },
-    publish: ([, queues, envelope, needsQueues], session, entry) => {
+    publish: ([, queues, envelope, needsQueues, reportsDuplicate], session, entry) => {
       const publication = publicationOf(session, queues, envelope, entry);
       if (publication !== undefined) {
+        const repeated =
+          reportsDuplicate && queues.filter((id) => this.queues.get(id)?.isDuplicate(publication, entry.time));
         const isAccepted = this.#publish(publication, false);
-        return needsQueues && !this.#hasAll(queues) ? 'UNKNOWN_QUEUE' : isAccepted;
+        // The sequence number counts as refused, so that a retry is told of the duplicate again.
+        if (repeated) this.#refuse(repeated, publication.producer, publication.sequence);
+        if (needsQueues && !this.#hasAll(queues)) return 'UNKNOWN_QUEUE';
+        return isAccepted && repeated && repeated.length > 0 ? 'duplicate' : isAccepted;
       }
       const [_chunks, _bodySize, _priority, _ttlMs, _delayMs, _group, _id, producer, sequence] = envelope;
       this.#refuse(queues, producer ?? '', sequence ?? 0);
@@ -260,6 +274,37 @@ export class ShardState implements QueueHost {
     copy: ([, original], session, { offset }) => void session.copies.set(original, offset),
     relocate: ([, upTo], session) => this.#relocate(session.copies, upTo),
   };
+
+  #stepWorker(key: string, step: WorkerStep, entry: Entry): unknown {
+    if (step[0] === 'open') return void this.session(this.workers.open(key, entry.offset, step[1], step[2]).id);
+    const worker = this.workers.get(key);
+    if (worker === undefined) return 'ended';
+    const session = this.sessions.get(worker.id)!;
+    this.workers.changed.add(worker.id);
+    if (step[0] === 'run') return this.#runForWorker(step[1], worker, session, entry);
+    if (step[0] === 'deny') {
+      if (session.consumers.has(step[1])) worker.ended.push([step[1], 'denied']);
+      return this.#cancel(session, step[1], step[2], false, false);
+    }
+    worker.isAway = step[0] !== 'back';
+    for (const consumer of session.consumers.values()) consumer.isAway = worker.isAway;
+    const changed = new Set(Array.from(session.consumers.values(), ({ queue }) => this.queues.get(queue)!));
+    for (const hold of step[0] === 'back' || session.holds.size === 0 ? [] : this.holds.values(step[1] + 1)) {
+      if (hold.session !== session.id) continue;
+      hold.queue.endHold(hold, 'unseen', entry.time);
+      changed.add(hold.queue);
+    }
+    for (const state of changed) this.#changed(state);
+    if (step[0] !== 'end') return undefined;
+    this.workers.delete(worker);
+    return this.endSession(worker.id, entry);
+  }
+
+  #runForWorker(command: WorkerCommand, worker: WorkerSession, session: Session, entry: Entry): unknown {
+    if (command[0] === 'cancel') worker.ended = worker.ended.filter(([consumer]) => consumer !== command[1]);
+    if (command[0] === 'consume' && session.consumers.has(command[2])) return null;
+    return this.#run(command, session, entry);
+  }
 
   #begin({ time, version }: Entry): void {
     this.#now = time;
@@ -398,6 +443,7 @@ export class ShardState implements QueueHost {
   countHold({ session, message }: Hold, sign: 1 | -1): void {
     // The session may be gone, since a prepared transaction outlives its session.
     this.sessions.get(session)?.holds.count(message, sign);
+    if (sign > 0 && this.workers.withId(session) !== undefined) this.workers.changed.add(session);
   }
 
   isWithinQuota({ session, held, prefetch }: Consumer): boolean {
@@ -458,6 +504,9 @@ export class ShardState implements QueueHost {
         forgetIdsAt: Infinity,
       });
       if (adjustment !== undefined) state.adjust(adjustment);
+    } else if (isRevising(state, settings)) {
+      state.revise(revisionOf(settings));
+      this.#retarget(state);
     }
     this.#changed(this.#touch(state));
     return declaredOf(state, isNew);
@@ -466,11 +515,15 @@ export class ShardState implements QueueHost {
   #adjust(state: QueueState, adjustment: QueueAdjustment | undefined): void {
     const { expiresMs } = state.queue.settings;
     state.adjust(adjustment);
-    const { id, settings } = state.queue;
     // When a policy changes the expiry, the queue's idle time starts again.
-    if (settings.expiresMs !== expiresMs) this.#touch(state);
-    const source = this.outbox.sources.get(id);
-    if (source !== undefined && settings.deadLetter !== undefined) source.queue = state.queue;
+    if (state.queue.settings.expiresMs !== expiresMs) this.#touch(state);
+    this.#retarget(state);
+  }
+
+  /** Sends the dead letters that have not left yet to the queue's new target. Without one, they keep the old. */
+  #retarget({ queue }: QueueState): void {
+    const source = this.outbox.sources.get(queue.id);
+    if (source !== undefined && queue.settings.deadLetter !== undefined) source.queue = queue;
   }
 
   #adopt({ counters }: QueueState, session: Session, owner: string, connection: number): AnswerOf<'adopt'> {
@@ -508,7 +561,10 @@ export class ShardState implements QueueHost {
       this.holds.delete(hold.number);
       this.countHold(hold, -1);
     }
-    for (const { session, id } of state.consumers) this.sessions.get(session)!.consumers.delete(id);
+    for (const { session, id } of state.consumers) {
+      this.sessions.get(session)!.consumers.delete(id);
+      this.workers.noteDeleted(session, id);
+    }
     this.leftovers.set(state.queue.id, { queue: state.queue, letters: state.waiting });
     state.waiting = new MessageList({ memory: this.blocks });
     state.purge();
@@ -754,8 +810,13 @@ function maySettle(session: Session, hold: Hold): boolean {
   return hold.session === session.id && !hold.isPinned;
 }
 
-function declaredOf({ declared, stats, counters }: QueueState, isNew: boolean): Declared {
-  return { queue: declared, isNew, stats, notice: counters.notice };
+function isRevising({ declared, revision }: QueueState, settings: QueueSettings): boolean {
+  const isNewer = (settings.revision ?? 0) > ((revision ?? declared.settings).revision ?? 0);
+  return isNewer && isRevisable(declared.settings) && isRevisable(settings);
+}
+
+function declaredOf({ declared, stats, counters, revision }: QueueState, isNew: boolean): Declared {
+  return { queue: declared, isNew, stats, notice: counters.notice, ...(revision && { revision }) };
 }
 
 /** Assembles a message from the session's chunks. Undefined if a chunk is missing because the log refused it. */

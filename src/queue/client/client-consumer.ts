@@ -1,0 +1,89 @@
+/** One worker's consumer in a client. The shard limits its deliveries, and this class its handlers, which may outlast their deliveries. */
+import type { Queue } from '../contract/types.js';
+import type { Lifetime } from '../contract/waiting.js';
+import type { HeldDelivery } from '../shard-session.js';
+import type { JobListener, Subscription } from '../worker.js';
+
+/** The consumer's requests. Each returns the deliveries after `lastSeen` to the queue, and never rejects. */
+export interface ConsumerCalls {
+  drain(lastSeen: number): Promise<unknown>;
+  cancel(lastSeen: number): Promise<unknown>;
+}
+
+export class ClientConsumer implements Subscription {
+  readonly queue: Queue;
+  readonly listener: JobListener;
+  readonly #lifetime: Lifetime;
+  readonly #calls: ConsumerCalls;
+  /** Deliveries that no handler has got yet. */
+  readonly #waiting: HeldDelivery[] = [];
+  #lastSeen = 0;
+  #state: 'starting' | 'running' | 'waiting-for-handlers' | 'stopped' = 'starting';
+  #endReason: Parameters<JobListener['onEnd']>[0] | undefined;
+
+  constructor(queue: Queue, listener: JobListener, lifetime: Lifetime, calls: ConsumerCalls) {
+    this.queue = queue;
+    this.listener = listener;
+    this.#lifetime = lifetime;
+    this.#calls = calls;
+  }
+
+  /** Begins to call the listener, from the next turn on. By then the worker has its subscription. */
+  begin(): void {
+    this.#lifetime.environment.nextTurn(() => {
+      if (this.#state !== 'starting') return;
+      this.#state = 'running';
+      if (this.#endReason === undefined) this.#handOn();
+      else this.end(this.#endReason);
+    });
+  }
+
+  receive(delivery: HeldDelivery): void {
+    if (this.#state === 'stopped') return;
+    this.#waiting.push(delivery);
+    this.#handOn();
+  }
+
+  end(reason: Parameters<JobListener['onEnd']>[0]): void {
+    this.#endReason = reason;
+    if (this.#state === 'starting') return;
+    for (const delivery of this.#waiting.splice(0)) void delivery.requeue();
+    this.#state = 'stopped';
+    this.listener.onEnd(reason);
+  }
+
+  async drain(): Promise<void> {
+    this.#stop();
+    await this.#calls.drain(this.#lastSeen);
+  }
+
+  async cancel(): Promise<void> {
+    this.#stop();
+    await this.#calls.cancel(this.#lastSeen);
+  }
+
+  #stop(): void {
+    this.#state = 'stopped';
+    this.#waiting.length = 0;
+  }
+
+  #handOn(): void {
+    const { handlers, concurrency } = this.listener;
+    while (this.#state === 'running' && this.#waiting.length > 0) {
+      if (handlers.count >= concurrency) {
+        this.#state = 'waiting-for-handlers';
+        void handlers.until(() => handlers.count < concurrency).then(() => this.#resume());
+        return;
+      }
+      const delivery = this.#waiting.shift()!;
+      this.#lastSeen = delivery.number;
+      handlers.add(delivery, this.listener.onDelivery(delivery));
+    }
+  }
+
+  #resume(): void {
+    if (this.#state !== 'waiting-for-handlers' || this.#lifetime.isClosed) return;
+    this.#state = 'running';
+    this.#handOn();
+  }
+}

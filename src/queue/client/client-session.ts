@@ -1,0 +1,213 @@
+/**
+ * A client's worker session on one shard (shard/worker-sessions.ts). All its workers of that shard's queues share one long poll, which also
+ * renews the lease. Deliveries are pulled by number, so a change of leader neither repeats nor skips one.
+ */
+import { VarveError } from '../../main.js';
+import type { DeliveryPage, SentDelivery, SessionName } from '../contract/client-calls.js';
+import { withRevision } from '../contract/revisions.js';
+import type { Queue } from '../contract/types.js';
+import type { CommandOf, MessageRow, Outcome } from '../shard/shard-commands.js';
+import { type DeliveryHost, HeldDelivery, SETTLE_DELIVERIES } from '../shard-session.js';
+import type { JobListener, Subscription } from '../worker.js';
+import { ClientConsumer } from './client-consumer.js';
+import type { Answer, Call, CallOptions, QueueLink } from './queue-link.js';
+
+/** How long a poll waits for deliveries. With jobs it is short, since the lease of a host that dies in silence counts from its end. */
+const POLL_MS = { busy: 1000, idle: 10_000 };
+/** How much longer than its wait a poll may take, before it goes to another node. */
+const POLL_SLACK_MS = 3000;
+
+/** Settlements that leave together, at the end of this turn of the event loop. */
+interface Settlements {
+  readonly list: [outcome: Outcome, deliveries: number[]][];
+  count: number;
+  /** Resolves with the positions of those that had no effect; with undefined if the session has ended. */
+  readonly missed: Promise<ReadonlySet<number> | undefined>;
+}
+
+export class ClientSession implements DeliveryHost {
+  isEnded = false;
+  readonly #link: QueueLink;
+  readonly #name: SessionName;
+  readonly #leaseMs: number;
+  readonly #onError: (error: Error) => void;
+  readonly #consumers = new Map<number, ClientConsumer>();
+  /** The calls that have no answer yet, except for the poll. None rejects. */
+  readonly #pending = new Set<Promise<unknown>>();
+  readonly #opened: Promise<void>;
+  #lastConsumer = 0;
+  /** Deliveries up to this number have been received. */
+  #after = 0;
+  #unsent: Settlements | undefined;
+
+  constructor(link: QueueLink, shard: number, leaseMs: number, onError: (error: Error) => void) {
+    this.#link = link;
+    this.#name = [shard, link.lifetime.environment.randomBytes(12).toString('hex')];
+    this.#leaseMs = leaseMs;
+    this.#onError = onError;
+    this.#opened = link.call<'open'>(['open', this.#name, leaseMs], { shard }).then((after) => {
+      this.#after = after;
+      void this.#poll();
+    });
+    this.#opened.catch(() => (this.isEnded = true));
+  }
+
+  async subscribe(queue: Queue, listener: JobListener): Promise<Subscription> {
+    const id = ++this.#lastConsumer;
+    const consumer = new ClientConsumer(queue, listener, this.#link.lifetime, {
+      drain: (lastSeen) => this.#tell<'drain'>(['drain', this.#name, id, lastSeen]),
+      cancel: (lastSeen) => this.#cancel(id, lastSeen),
+    });
+    this.#consumers.set(id, consumer);
+    try {
+      await this.#opened;
+      await this.#link.call<'consume'>(['consume', this.#name, id, queue.id, listener.concurrency], {
+        shard: this.#name[0],
+      });
+    } catch (error) {
+      void this.#cancel(id, 0);
+      throw error;
+    }
+    consumer.begin();
+    return consumer;
+  }
+
+  /** A client's nodes have every feature that deliveries ask for. */
+  supports(): boolean {
+    return true;
+  }
+
+  async submit(command: CommandOf<'reject'> | CommandOf<'extend'>, body?: Buffer): Promise<boolean> {
+    const answer =
+      command[0] === 'reject'
+        ? this.#tell<'reject'>(['reject', this.#name, command[1], body!])
+        : this.#tell<'extend'>(['extend', this.#name, command[1], command[2] ?? null]);
+    return (await answer) === true;
+  }
+
+  settle(outcome: Outcome, number: number): Promise<boolean> {
+    if (this.#unsent === undefined || this.#unsent.count === SETTLE_DELIVERIES)
+      this.#unsent = this.#collectSettlements();
+    const { list, missed } = this.#unsent;
+    const position = this.#unsent.count++;
+    if (list.at(-1)?.[0] === outcome) list.at(-1)![1].push(number);
+    else list.push([outcome, [number]]);
+    return missed.then((positions) => positions?.has(position) === false);
+  }
+
+  async idle(): Promise<void> {
+    await Promise.all(this.#pending);
+  }
+
+  /** Ends the session once the results so far are stored. Deliveries that are still unsettled then count as failed. Never rejects. */
+  async close(): Promise<void> {
+    if (this.isEnded) return;
+    this.isEnded = true;
+    await Promise.all([...this.#consumers.values()].map((consumer) => consumer.drain()));
+    await this.idle();
+    await this.#tell<'end'>(['end', this.#name, this.#after]);
+  }
+
+  /** Makes a call until the leader answers, or the lease is over anyway. @returns undefined if the session has ended */
+  #tell<N extends 'settle' | 'reject' | 'extend' | 'drain' | 'cancel' | 'end'>(
+    call: Call<N>,
+  ): Promise<Answer<N> | undefined> {
+    // The session lives for as long as no leader ends it, so a result is worth sending after an outage of any length.
+    const answer = this.#link.call(call, { shard: this.#name[0], timeoutMs: Infinity }).catch((error: VarveError) => {
+      if (error.code !== 'SESSION_EXPIRED' && error.code !== 'CLOSED') this.#onError(error);
+      return undefined;
+    });
+    return this.#track(answer);
+  }
+
+  #track<T>(answer: Promise<T>): Promise<T> {
+    this.#pending.add(answer);
+    void answer.then(() => this.#pending.delete(answer));
+    return answer;
+  }
+
+  #collectSettlements(): Settlements {
+    const list: Settlements['list'] = [];
+    const due = new Promise<void>((resolve) => this.#link.lifetime.environment.nextTurn(resolve));
+    const missed = due.then(async () => {
+      if (this.#unsent?.list === list) this.#unsent = undefined;
+      const positions = await this.#tell<'settle'>(['settle', this.#name, list]);
+      return positions && new Set(positions);
+    });
+    return { list, count: 0, missed: this.#track(missed) };
+  }
+
+  async #cancel(id: number, lastSeen: number): Promise<void> {
+    this.#consumers.delete(id);
+    await this.#tell<'cancel'>(['cancel', this.#name, id, lastSeen]);
+    if (this.#consumers.size === 0) await this.close();
+  }
+
+  async #poll(): Promise<void> {
+    const { lifetime } = this.#link;
+    const { monotonic } = lifetime.environment;
+    let heardAt = monotonic();
+    const onFailure = (): void => {
+      if (this.isEnded) throw new VarveError('CLOSED', 'the session has ended');
+      if (monotonic() - heardAt > this.#leaseMs)
+        for (const { listener } of this.#consumers.values()) listener.onCutOff();
+    };
+    while (!this.isEnded) {
+      const isBusy = [...this.#consumers.values()].some(({ listener }) => listener.hasJobs());
+      const waitMs = Math.floor(Math.min(isBusy ? POLL_MS.busy : POLL_MS.idle, this.#leaseMs / 3));
+      const attemptMs = waitMs + Math.min(POLL_SLACK_MS, this.#leaseMs / 3);
+      const options = { shard: this.#name[0], attemptMs, timeoutMs: Infinity, onFailure };
+      try {
+        const page = await this.#link.call<'poll'>(['poll', this.#name, this.#after, waitMs], options);
+        heardAt = monotonic();
+        await this.#receive(page, options);
+      } catch (error) {
+        const { code } = error as VarveError;
+        if (code === 'SESSION_EXPIRED' || code === 'CLOSED') break;
+        this.#onError(error as Error);
+        await lifetime.wait(POLL_MS.busy);
+      }
+    }
+    this.isEnded = true;
+    for (const consumer of this.#consumers.values()) consumer.end('lost');
+  }
+
+  async #receive({ deliveries, after, revisions, ended }: DeliveryPage, options: CallOptions): Promise<void> {
+    const queues = new Map<ClientConsumer, Queue>();
+    for (const delivery of deliveries) {
+      const [number, id, storedAt, failures, interruptions, ticket, pieceCount, pieces] = delivery;
+      const isHeld = pieces.length === pieceCount || (await this.#readRest(delivery, options));
+      if (this.isEnded) return;
+      const consumer = this.#consumers.get(id);
+      // A late copy of a request may have started a consumer again after it was cancelled.
+      if (consumer === undefined) void this.#cancel(id, number - 1);
+      else if (isHeld) {
+        const { queue } = consumer;
+        if (!queues.has(consumer))
+          queues.set(consumer, withRevision(queue, revisions.find(([each]) => each === queue.id)?.[1]));
+        const row: MessageRow = [[], storedAt, failures, 0, ticket, interruptions];
+        const stored = pieces.length === 1 ? pieces[0]! : pieces;
+        consumer.receive(new HeldDelivery(this, { options: {} }, queues.get(consumer)!, [number, id, 0, row], stored));
+      }
+      this.#after = number;
+    }
+    this.#after = after;
+    // The next poll waits until the shard has forgotten these consumers, or it would report them again at once.
+    await Promise.all(
+      ended.map(([id, reason]) => {
+        this.#consumers.get(id)?.end(reason);
+        return this.#cancel(id, after);
+      }),
+    );
+  }
+
+  /** Adds the remaining pieces of a large message to its delivery. @returns false if the session no longer holds it */
+  async #readRest([number, , , , , , pieceCount, pieces]: SentDelivery, options: CallOptions): Promise<boolean> {
+    while (pieces.length < pieceCount) {
+      const more = await this.#link.call<'read'>(['read', this.#name, number, pieces.length], options);
+      if (more === null) return false;
+      pieces.push(...more);
+    }
+    return true;
+  }
+}

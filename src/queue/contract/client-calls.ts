@@ -1,0 +1,94 @@
+/**
+ * The requests of a queue client (client/) to a node (service/). Each is `[name, ...arguments]`, on the channel `CLIENT_CHANNEL`. Clients of
+ * every release keep working, so requests can only be added or extended. Messages travel in their stored form: message-format.ts.
+ */
+import type { VarveError } from '../../main.js';
+import type { Revision } from './revisions.js';
+import type { Declaration, Queue, QueuedMessage, QueueSettings, QueueStats } from './types.js';
+
+export const CLIENT_CHANNEL = 'queue-clients';
+/** The limit on a client's message, and on the messages of one request or response, which must fit a frame of 4 MiB. */
+export const CLIENT_MESSAGE_BYTES = 3 * 1024 * 1024;
+export const CLIENT_BATCH_MESSAGES = 1000;
+export const LEASE_MS = { min: 1000, default: 30_000, max: 3_600_000 };
+
+/** A queue's name, with its id if the caller means only that queue. */
+export type QueueTarget = readonly [name: string, id?: number];
+/** A worker session: its shard, and the client's random name for it. */
+export type SessionName = readonly [shard: number, key: string];
+
+export type SentMessage = readonly [bytes: Buffer, producer: string, sequence: number, isProducerUnique?: boolean];
+export type Refusal = readonly [code: VarveError['code'], message: string];
+/** False if the queue was full. */
+export type PublishResult = boolean | 'duplicate' | Refusal;
+
+/** A delivery, with as many of its message's pieces as fit the response. `read` gives the others. */
+export type SentDelivery = readonly [
+  number: number,
+  consumer: number,
+  storedAt: number,
+  failures: number,
+  interruptions: number,
+  ticket: number,
+  pieceCount: number,
+  pieces: Buffer[],
+];
+
+export interface DeliveryPage {
+  readonly deliveries: SentDelivery[];
+  /** The `after` of the next poll. */
+  readonly after: number;
+  /** The settings in force for each queue of the deliveries, by its id. */
+  readonly revisions: (readonly [queue: number, Revision])[];
+  /** The consumers that the shard has removed. The client cancels them. */
+  readonly ended: readonly (readonly [consumer: number, reason: 'deleted' | 'denied'])[];
+}
+
+/** Any node answers these. */
+export interface QueueCalls {
+  /** The id of the node that answers, and of the shard's leader as that node knows it, or 0. */
+  route(shard?: number): [node: number, leader: number];
+  /** Creates the cluster's first shards, for an administrator who is about to create a queue. */
+  start(): null;
+  declare(name: string, settings: QueueSettings): Declaration;
+  find(name: string): Queue;
+  /** @returns the queue's id, and a result for each message */
+  publish(queue: QueueTarget, messages: readonly SentMessage[]): [id: number, PublishResult[]];
+  stats(queue: QueueTarget): QueueStats;
+  peek(queue: QueueTarget, count: number, state: 'ready' | 'delayed'): [Omit<QueuedMessage, 'message'>, Buffer][];
+  purge(queue: QueueTarget): number;
+  delete(queue: QueueTarget, ifUnused: boolean, ifEmpty: boolean): number;
+  /** Moves some messages from the head, at most `limit`. @returns how many */
+  redrive(queue: QueueTarget, to: string | null, limit: number): number;
+}
+
+/** Only the shard's leader answers these. All but `open` and `end` fail with SESSION_EXPIRED once the session has ended. */
+export interface WorkerCalls {
+  /** @returns the `after` of the first poll */
+  open(session: SessionName, leaseMs: number): number;
+  consume(session: SessionName, consumer: number, queue: number, prefetch: number): void;
+  /** Waits for the deliveries after a number, and renews the lease. A client has one poll of a session at a time. */
+  poll(session: SessionName, after: number, waitMs: number): DeliveryPage;
+  /** @returns null if the session no longer holds the delivery */
+  read(session: SessionName, delivery: number, firstPiece: number): Buffer[] | null;
+  /** @returns the positions of the deliveries that the session no longer held */
+  settle(
+    session: SessionName,
+    settlements: readonly (readonly [outcome: string | number, deliveries: number[]])[],
+  ): number[];
+  reject(session: SessionName, delivery: number, detail: Buffer): boolean;
+  extend(session: SessionName, delivery: number, ms: number | null): boolean;
+  /** Returns the consumer's deliveries after `lastSeen` to the queue, and gives it no more. */
+  drain(session: SessionName, consumer: number, lastSeen: number): void;
+  cancel(session: SessionName, consumer: number, lastSeen: number): void;
+  end(session: SessionName, lastSeen: number): void;
+}
+
+export type ClientCalls = QueueCalls & WorkerCalls;
+
+/** What a node implements: the same calls, answered later. */
+export type Served<Calls> = {
+  [Name in keyof Calls]: Calls[Name] extends (...given: infer Given) => infer Answer
+    ? (...given: Given) => Answer | Promise<Answer>
+    : never;
+};

@@ -1,0 +1,190 @@
+/** Serves a client's calls other than those of its workers, with the client's rights. Any node does. */
+import { NO_CLIENT, requireAwaited } from '../../concurrency/change-origin.js';
+import { check, integer, invalid, oneOf } from '../../errors/arguments.js';
+import { type Node, VarveError } from '../../main.js';
+import { checkDeclaration, DELETED } from '../contract/arguments.js';
+import {
+  CLIENT_BATCH_MESSAGES,
+  CLIENT_MESSAGE_BYTES,
+  type PublishResult,
+  type QueueCalls,
+  type QueueTarget,
+  type SentMessage,
+  type Served,
+} from '../contract/client-calls.js';
+import { decodeMessage, encodeMessage, MAX_DEAD_LETTER_HEAD_BYTES } from '../contract/message-format.js';
+import type { Declaration, Message, Queue, QueueSettings, QueueStats } from '../contract/types.js';
+import { isRecoverable } from '../contract/waiting.js';
+import { addDeclarer, declarerFor, rightsToForward, withDeclarer } from '../declarers.js';
+import type { Engine } from '../engine.js';
+import { unknownQueue } from '../node-jobs.js';
+import { redriveHead } from '../redrive.js';
+import type { QueueCaller } from './queue-caller.js';
+
+/** The settings that only a broker can serve. */
+const BROKERS_SETTINGS = ['metadata', 'tickets'] as const;
+/** The memory of a message in flight, besides its bytes. */
+const MESSAGE_BYTES = 512;
+const ANY_SIZE = { headBytes: MAX_DEAD_LETTER_HEAD_BYTES, bodyBytes: Infinity };
+
+export class QueueService implements Served<Omit<QueueCalls, 'route' | 'start'>> {
+  readonly #node: Node;
+  readonly #engine: Engine;
+  readonly #caller: QueueCaller;
+
+  constructor(node: Node, engine: Engine, caller: QueueCaller) {
+    this.#node = node;
+    this.#engine = engine;
+    this.#caller = caller;
+  }
+
+  /** Any right on a queue is enough to declare it as it is, so that every part of an application can begin with its declarations. */
+  async declare(name: string, settings: QueueSettings): Promise<Declaration> {
+    const [engine, caller] = [this.#engine, this.#caller];
+    checkClientsDeclaration(name, settings);
+    caller.require('any', name);
+    const known = engine.topology.queue(name);
+    if (known !== undefined) {
+      caller.requireOnQueue(engine, 'any', known);
+      const queue = await engine.withRevision(known);
+      if ((settings.revision ?? 0) <= (queue.settings.revision ?? 0))
+        return { queue: shown(queue), isNew: false, stats: await engine.touch(known) };
+    }
+    caller.require('admin', name);
+    if (known !== undefined) caller.requireOnQueue(engine, 'admin', known);
+    const target = (settings.deadLetter as { readonly queue: string } | undefined)?.queue;
+    if (target !== undefined) {
+      // Dead-lettering shows this queue's messages to the readers of its target.
+      caller.require('consume', name);
+      caller.require('produce', target);
+    }
+    const declarer = declarerFor(this.#node, caller.access, target !== undefined);
+    const { queue, isNew, stats } = await engine.declareFor(NO_CLIENT, name, withDeclarer(settings, declarer));
+    if (isNew || known !== undefined) caller.access.changed?.(isNew ? 'created' : 'altered', { type: 'queue', name });
+    if (target !== undefined)
+      await addDeclarer(this.#node, engine.topology, queue, caller.access, rightsToForward(name, target));
+    return { queue: shown(queue), isNew, stats };
+  }
+
+  find(name: string): Queue {
+    return shown(this.#queue([name], 'any'));
+  }
+
+  async publish(target: QueueTarget, messages: readonly SentMessage[]): Promise<[number, PublishResult[]]> {
+    const engine = this.#engine;
+    const queue = this.#queue(target, 'produce');
+    const isValid =
+      Array.isArray(messages) &&
+      messages.length <= CLIENT_BATCH_MESSAGES &&
+      messages.every((each) => Array.isArray(each) && Buffer.isBuffer(each[0]));
+    if (!isValid) throw invalid('messages', typeof messages, `up to ${CLIENT_BATCH_MESSAGES} encoded messages`);
+    if (engine.blocked !== undefined) throw engine.blockedError();
+    const bytes = messages.reduce((sum, [{ length }]) => sum + length + MESSAGE_BYTES, 0);
+    return this.#caller.holding(bytes, async () => {
+      // A client closes the connection of an attempt that it gives up. Its sequence numbers stop a repeat for only ten minutes.
+      await requireAwaited(this.#node.environment, this.#caller.origin);
+      const results = await Promise.allSettled(messages.map((message) => this.#publishOne(queue, message)));
+      // The client sends the whole batch again, since a message that it skipped would later count as stored.
+      const failed = results.find((each) => each.status === 'rejected');
+      if (failed !== undefined) throw failed.reason;
+      return [queue.id, results.map((each) => (each as PromiseFulfilledResult<PublishResult>).value)];
+    });
+  }
+
+  stats(target: QueueTarget): Promise<QueueStats> {
+    return this.#engine.stats(this.#queue(target, 'any'));
+  }
+
+  peek(target: QueueTarget, count: number, state: 'ready' | 'delayed'): Promise<ReturnType<QueueCalls['peek']>> {
+    check('count', count, integer(0, 1000));
+    check('state', state, oneOf(['ready', 'delayed']));
+    const queue = this.#queue(target, 'consume');
+    return this.#caller.holding(CLIENT_MESSAGE_BYTES, async () => {
+      const listed = await this.#engine.list(queue, state, { messages: count, bytes: CLIENT_MESSAGE_BYTES });
+      const encoded = listed.map(({ message }) => encodeMessage(message, ANY_SIZE));
+      if (encoded.length === 1 && encoded[0]!.length > CLIENT_MESSAGE_BYTES + 512 * 1024) {
+        const problem = `the first message of queue ${JSON.stringify(queue.name)} has ${encoded[0]!.length} bytes`;
+        throw new VarveError('BATCH_TOO_LARGE', `${problem}, which only a worker can get: see "varve queue peek"`);
+      }
+      return listed.map(({ message, ...rest }, i) => [rest, encoded[i]!]);
+    });
+  }
+
+  async purge(target: QueueTarget): Promise<number> {
+    const queue = this.#queue(target, 'consume');
+    const count = await this.#engine.purge(queue, this.#caller.origin);
+    this.#caller.access.changed?.('purged', { type: 'queue', name: queue.name });
+    return count;
+  }
+
+  async delete(target: QueueTarget, ifUnused: boolean, ifEmpty: boolean): Promise<number> {
+    const queue = this.#queue(target, 'admin');
+    const conditions = { ifUnused: ifUnused === true, ifEmpty: ifEmpty === true };
+    const count = await this.#engine.delete(queue, conditions, this.#caller.origin);
+    this.#caller.access.changed?.('deleted', { type: 'queue', name: queue.name });
+    return count;
+  }
+
+  redrive(target: QueueTarget, to: string | null, limit: number): Promise<number> {
+    const source = this.#queue(target, 'consume');
+    const targetOf = (name: string): Queue => this.#queue([name], 'produce');
+    return this.#caller.holding(CLIENT_MESSAGE_BYTES, () =>
+      redriveHead(this.#engine, source, to ?? undefined, limit, targetOf, this.#caller.origin),
+    );
+  }
+
+  /** @throws only errors after which the batch must be sent again */
+  async #publishOne(queue: Queue, [bytes, producer, sequence, isProducerUnique]: SentMessage): Promise<PublishResult> {
+    try {
+      let result: PublishResult | undefined;
+      const message = { ...decoded(bytes), producer, sequence, isProducerUnique };
+      const isStored = await this.#engine.publish([queue], message, { onDuplicate: () => (result = 'duplicate') });
+      return result ?? isStored;
+    } catch (error) {
+      const refusal = error instanceof VarveError ? ([error.code, error.message] as const) : undefined;
+      if (refusal === undefined || isRecoverable(error)) throw error;
+      return refusal;
+    }
+  }
+
+  #queue(target: QueueTarget, operation: Parameters<QueueCaller['require']>[0]): Queue {
+    const [name = '', id] = Array.isArray(target) ? target : [];
+    this.#caller.require(operation, name);
+    const queue = this.#engine.topology.queue(name);
+    if (id !== undefined && queue?.id !== id)
+      throw new VarveError('UNKNOWN_QUEUE', `queue ${JSON.stringify(name)} ${DELETED}`);
+    if (queue === undefined) throw unknownQueue(name);
+    this.#caller.requireOnQueue(this.#engine, operation, queue);
+    return queue;
+  }
+}
+
+/** @throws VarveError INVALID_ARGUMENT */
+export function checkClientsDeclaration(name: string, settings: QueueSettings): void {
+  checkDeclaration(name, settings);
+  const own = BROKERS_SETTINGS.find((each) => settings[each] !== undefined);
+  if (own !== undefined || (settings.deadLetter !== undefined && 'router' in settings.deadLetter))
+    throw new VarveError(
+      'INVALID_ARGUMENT',
+      `the setting ${own ?? 'deadLetter.router'} is for a broker in a node's process`,
+    );
+}
+
+/** A queue without its metadata, which names its declarer. */
+function shown({ settings: { metadata, ...settings }, ...queue }: Queue): Queue {
+  return { ...queue, settings };
+}
+
+function decoded(bytes: Buffer): Message {
+  try {
+    // A client's message is no broker's, so it cannot carry a header that a listener would trust.
+    const { protocol, header, ...message } = decodeMessage(bytes);
+    if (protocol === undefined && header === undefined) return message;
+  } catch (cause) {
+    throw new VarveError('INVALID_ARGUMENT', 'a message is malformed', { cause });
+  }
+  throw new VarveError(
+    'INVALID_ARGUMENT',
+    "the fields protocol and header of a message are for a broker in a node's process",
+  );
+}

@@ -1,0 +1,167 @@
+/**
+ * Answers queue clients on a node: see contract/client-calls.ts. A node whose program has opened the engine serves them at once. A node of
+ * `varve node` without a listener opens it when the cluster has queues, or when a client declares the first.
+ */
+import { FEATURES, supports } from '../../conventions/features.js';
+import { invalid } from '../../errors/arguments.js';
+import { type Node, VarveError } from '../../main.js';
+import { pinQueue } from '../administration.js';
+import { CLIENT_CHANNEL, type QueueCalls, type SessionName, type WorkerCalls } from '../contract/client-calls.js';
+import type { Engine } from '../engine.js';
+import { unknownQueue } from '../node-jobs.js';
+import { SHARD_TOPIC } from '../shard-reader.js';
+import { type ChannelClient, HeldBytes, QueueCaller } from './queue-caller.js';
+import { checkClientsDeclaration, QueueService } from './queue-calls.js';
+import { WorkerService } from './worker-calls.js';
+
+/** How long a request waits for this node's engine and topology. The client then asks another node. */
+const WAIT_MS = 3000;
+
+/** Each call's kind: see docs/internals/stalls.md. A worker's calls concern only its own session. */
+const QUEUE_CALLS = {
+  declare: 'adds',
+  find: 'adds',
+  stats: 'adds',
+  peek: 'adds',
+  publish: 'ordered',
+  purge: 'undoes',
+  delete: 'undoes',
+  redrive: 'undoes',
+} as const satisfies Record<Exclude<keyof QueueCalls, 'route' | 'start'>, string>;
+const WORKER_CALLS: readonly unknown[] = [
+  ...(['open', 'consume', 'poll', 'read', 'settle', 'reject', 'extend', 'drain', 'cancel', 'end'] as const),
+] satisfies (keyof WorkerCalls)[];
+
+const services = new WeakMap<Node, ClientService>();
+
+/** @param open opens the node's engine, or returns the one that is open */
+export function serveClients(node: Node, open: () => Promise<unknown>): ClientService {
+  if (!services.has(node)) services.set(node, new ClientService(node, open));
+  return services.get(node)!;
+}
+
+/** Whether a node has the queues' machines only so that it can serve clients, and none has declared a queue yet. */
+export function awaitsFirstQueue(node: Node): boolean {
+  return services.get(node)?.isOnDemand === true && node.cluster.view.topic(SHARD_TOPIC) === undefined;
+}
+
+class ClientService {
+  engine: Engine | undefined;
+  isOnDemand = false;
+  readonly #node: Node;
+  readonly #open: () => Promise<unknown>;
+  readonly #held = new HeldBytes();
+
+  constructor(node: Node, open: () => Promise<unknown>) {
+    this.#node = node;
+    this.#open = open;
+    const answer = (request: unknown, _from: number, client?: object): unknown =>
+      // A node asks only whether this one serves clients.
+      client === undefined ? null : this.#answer(request, new QueueCaller(node, this.#held, client as ChannelClient));
+    node.channel(CLIENT_CHANNEL).serve(answer, { admins: true, everyone: true });
+  }
+
+  /** Opens the engine as soon as the cluster has queues, since this node may then have to lead a shard. */
+  openOnDemand(): void {
+    const { cluster, options } = this.#node;
+    this.isOnDemand = true;
+    const look = (): void => {
+      if (cluster.view.topic(SHARD_TOPIC) === undefined) return;
+      unwatch();
+      this.#open().catch(({ code, message }: VarveError) => {
+        if (code !== 'CLOSED') options.onEvent({ level: 'warn', event: 'queue-work-failed', details: { message } });
+      });
+    };
+    const unwatch = cluster.watch(look);
+    look();
+  }
+
+  async #answer(request: unknown, caller: QueueCaller): Promise<unknown> {
+    const node = this.#node;
+    const [name, ...given] = Array.isArray(request) ? request : [];
+    if (!node.access.isCurrent) throw new VarveError('NOT_LEADER', 'this node has not caught up with the ACLs');
+    if (!supports(node.cluster.view.featureLevel, 'queue-clients')) await this.#requireLevel();
+    if (name === 'route') return [node.options.nodeId, this.engine?.shards.all[given[0]]?.handle.leader ?? 0];
+    if (name === 'start') {
+      if (!caller.access.allows('admin')) throw new VarveError('NOT_AUTHORIZED', 'admin on the cluster is denied');
+      return this.#start(() => {}).then(() => null);
+    }
+    if (WORKER_CALLS.includes(name)) return this.#answerWorker(name, given, caller);
+    if (!Object.hasOwn(QUEUE_CALLS, name)) throw invalid('request', name, 'a known one');
+    const queue = typeof given[0] === 'string' ? given[0] : given[0]?.[0];
+    const requireCreator = (): void => {
+      caller.require('any', queue);
+      if (name !== 'declare') throw unknownQueue(queue);
+      checkClientsDeclaration(queue, given[1]);
+      caller.require('admin', queue);
+    };
+    const engine = this.engine ?? (await this.#start(requireCreator));
+    const requireSame = pinQueue(engine.topology, queue);
+    if (!engine.topology.isCurrent) await engine.topology.whenCurrent({}, WAIT_MS);
+    if (QUEUE_CALLS[name as keyof typeof QUEUE_CALLS] === 'undoes') requireSame();
+    return (new QueueService(node, engine, caller)[name as 'find'] as (...given: unknown[]) => unknown)(...given);
+  }
+
+  async #answerWorker(name: keyof WorkerCalls, given: unknown[], caller: QueueCaller): Promise<unknown> {
+    const { engine } = this;
+    if (engine === undefined) throw new VarveError('NOT_LEADER', 'this node has not opened its queues yet');
+    const service = new WorkerService(this.#node, engine, engine.lifetime, caller);
+    try {
+      return await (service[name] as (...given: unknown[]) => unknown)(...given);
+    } catch (error) {
+      // A deposed leader may lack a new session or queue, so only a leader that is confirmed may say that one is gone.
+      if (error instanceof VarveError && ['SESSION_EXPIRED', 'UNKNOWN_QUEUE'].includes(error.code))
+        await service.leaderOf(given[0] as SessionName).query(() => {});
+      throw error;
+    }
+  }
+
+  /** In a new cluster, the level begins a moment after the nodes have announced it. */
+  async #requireLevel(): Promise<void> {
+    const { cluster } = this.#node;
+    await cluster.sync({ timeoutMs: WAIT_MS });
+    if (supports(cluster.view.featureLevel, 'queue-clients')) return;
+    const needs = `queue clients need feature level ${FEATURES['queue-clients']}, and the cluster is at ${cluster.view.featureLevel}`;
+    const isComing =
+      supports(cluster.commonLevel, 'queue-clients') || cluster.view.featureLevel < FEATURES['state-machines'];
+    throw new VarveError(isComing ? 'NOT_LEADER' : 'UNSUPPORTED_VERSION', `${needs}: finish the upgrade of all nodes`);
+  }
+
+  /** Opens the engine for a request. @param requireCreator throws unless the request may create the cluster's first shards */
+  async #start(requireCreator: () => void): Promise<Engine> {
+    const { cluster, environment } = this.#node;
+    await cluster.sync({ timeoutMs: WAIT_MS });
+    if (awaitsFirstQueue(this.#node)) {
+      requireCreator();
+      await this.#requireMachinesEverywhere();
+    }
+    await new Promise((resolve, reject) => {
+      const timer = environment.after(WAIT_MS, () =>
+        reject(new VarveError('NOT_LEADER', 'this node is opening its queues')),
+      );
+      this.#open()
+        .then(resolve, reject)
+        .finally(() => environment.cancel(timer));
+    });
+    return this.engine!;
+  }
+
+  /** A shard's replica on a node without the machines would never run, so the first shards wait until every node is known to have them. */
+  async #requireMachinesEverywhere(): Promise<void> {
+    const node = this.#node;
+    const ask = async ({ id, isUp }: { readonly id: number; readonly isUp: boolean }): Promise<void> => {
+      const why = `the cluster has no queues yet, and node ${id}`;
+      if (!isUp)
+        throw new VarveError('NOT_ENOUGH_NODES', `${why} is down: start it, or remove it, to create the first one`);
+      await node
+        .channel(CLIENT_CHANNEL)
+        .request(id, null)
+        .catch((cause: VarveError) => {
+          if (!cause.message.includes('is not served')) throw cause;
+          const advice = 'run it with "varve node", or give it queueMachines() and call openQueues(node)';
+          throw new VarveError('INVALID_CONFIG', `${why} cannot hold any: ${advice}`, { cause });
+        });
+    };
+    await Promise.all(node.cluster.view.nodes.map(ask));
+  }
+}
