@@ -157,6 +157,10 @@ export class BrokerSimulation implements World {
     return this.#models.at(-1)!;
   }
 
+  kill(client: ModelClient): void {
+    this.#clients[this.#models.indexOf(client)]!.killProcess();
+  }
+
   copyDisks(): (options: Partial<NodeOptions>) => readonly SimNode[] {
     const disks = this.#nodes.map(({ machine }) =>
       machine.fileSystem.afterPowerCut((count) => count - 1, { torn: false }),

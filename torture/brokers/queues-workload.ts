@@ -1,5 +1,5 @@
 /**
- * The queue engine under faults, with a client in each node. Every shard is compared with a plain model after each entry
+ * The queue engine under faults, with a program in each node, and jobs from clients. Every shard is compared with a plain model after each entry
  * (torture/queue), and a ledger checks what the clients see. After the faults, all queues must drain.
  */
 import type { MachineKind, Node } from '../../src/main.js';
@@ -9,6 +9,7 @@ import { SHARD_TOPIC } from '../../src/queue/shard-reader.js';
 import type { Workload, WorkloadFactory, World } from './workloads.js';
 import { ModelledShard, ShardOracle } from '../queue/modelled-shard.js';
 import { DEAD, QueueClient, type QueueCluster, SHARDS, TOPIC } from './queues-client.js';
+import { JobPrograms } from './queues-jobs.js';
 import { QueueLedger } from '../queue/queue-ledger.js';
 
 const KIB = 1024;
@@ -24,11 +25,13 @@ class QueueWorkload implements Workload, QueueCluster {
   readonly #world: World;
   readonly #clients = new WeakMap<Node, QueueClient>();
   readonly #oracles = Array.from({ length: SHARDS }, (_, index) => new ShardOracle(index));
+  readonly #jobs: JobPrograms;
   #lastId = 0;
 
   constructor(world: World) {
     this.#world = world;
     this.ledger = new QueueLedger((what) => world.count(what));
+    this.#jobs = new JobPrograms(world, this.ledger);
     const machines = queueMachines({ sessionTimeoutMs: world.random.pick([1000, 5000]), snapshotBytes: 4 * KIB });
     const create: MachineKind['create'] = ({ partition }) =>
       new ModelledShard(this.#oracles[partition]!, RECLAIM_BYTES);
@@ -42,6 +45,7 @@ class QueueWorkload implements Workload, QueueCluster {
 
   async run(): Promise<void> {
     const watcher = this.#world.client('watcher');
+    this.#jobs.start();
     while (!this.#world.isStopped || this.#undrained() !== undefined) await watcher.sleep(200);
     this.ledger.checkEnd(DEAD, await this.#clientOn(1)!.readTopic());
     for (const { commands } of this.#oracles) {
@@ -76,6 +80,7 @@ class QueueWorkload implements Workload, QueueCluster {
     const { nodeIds } = this.#world;
     const busy = nodeIds.find((id) => !this.#clientOn(id)?.isDone);
     if (busy !== undefined) return `the end of the client on node ${busy}`;
+    if (!this.#jobs.isDone) return 'the end of the client that adds jobs';
     for (const { index } of this.#oracles) {
       const replicas = nodeIds.flatMap(
         (id) => this.#world.node(id)!.machine<ShardMachine>(SHARD_TOPIC, index).local ?? [],

@@ -29,6 +29,8 @@ export interface World {
   simNode(id: number): SimNode;
   /** Creates a client process on a machine of its own, whose links can be cut. */
   client(name: string): ModelClient;
+  /** Kills a client's process. */
+  kill(client: ModelClient): void;
   /** Takes a snapshot of all disks. @returns a function that starts the copy on a network of its own, with these options */
   copyDisks(): (options: Partial<NodeOptions>) => readonly SimNode[];
   /** Call this just before a write: targeted faults strike at that moment. */

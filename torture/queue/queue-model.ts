@@ -63,6 +63,7 @@ export interface ModelConsumer extends ConsumerSettings {
   limit: number;
   spent: number;
   hasYielded?: boolean;
+  isAway?: boolean;
   awaited?: readonly number[];
 }
 
@@ -71,7 +72,7 @@ export class ModelQueue {
   consumers: ModelConsumer[] = [];
   /** The dead letters since the last comparison, each as "offset reason". */
   readonly deadLetters: string[] = [];
-  readonly settings: QueueSettings;
+  settings: QueueSettings;
   ownerSession: number | undefined;
   adopter: string | undefined;
   adopterConnection = 0;
@@ -154,6 +155,18 @@ export class ModelQueue {
     this.messages.push(message);
     this.deliver(now);
     return true;
+  }
+
+  /** Whether the queue has this id from another send. */
+  isDuplicate([, , , , , , id = '', producer, sequence = 0]: Envelope, now: number): boolean {
+    const isRetry = producer && this.#runsOf(producer, now).some(({ from, to }) => from <= sequence && sequence <= to);
+    return id !== '' && now < (this.#ids.get(id) ?? 0) && !isRetry;
+  }
+
+  /** The model does not follow a revision of the time-out while deliveries are held. */
+  revise({ revision = 0, maxDeliveries, backoffMs, ackTimeoutMs, deadLetter }: QueueSettings): void {
+    if (revision > (this.settings.revision ?? 0))
+      this.settings = { ...this.settings, revision, maxDeliveries, backoffMs, ackTimeoutMs, deadLetter };
   }
 
   refuse(producer: string, sequence: number, { now, version, session }: Origin): void {
@@ -264,7 +277,7 @@ export class ModelQueue {
     for (const consumer of order) {
       const held = this.held.filter(({ holder }) => holder === consumer.holder).length;
       if (isSingle && held < this.held.filter(({ isHandedOver }) => !isHandedOver).length) return false;
-      if (consumer.hasYielded || consumer.awaited?.length) continue;
+      if (consumer.hasYielded || consumer.isAway || consumer.awaited?.length) continue;
       if (held >= (consumer.prefetch || Infinity) || (held > 0 && consumer.spent >= consumer.limit)) continue;
       const message = this.take(consumer.holder, now);
       if (message === undefined) continue;

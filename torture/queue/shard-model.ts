@@ -15,10 +15,11 @@ import {
 import type { RemoteClient } from '../../src/queue/main.js';
 import { reasonOf } from '../../src/queue/shard/letter-outbox.js';
 import type { ShardState } from '../../src/queue/shard/shard-state.js';
+import type { WorkerStep } from '../../src/queue/shard/worker-sessions.js';
 import { type ModelConsumer, type ModelMessage, ModelQueue, type Origin } from './queue-model.js';
 
 /** The model's answer to a command; undefined if it predicts none. */
-export type Answer = boolean | number | 'UNKNOWN_QUEUE' | 'QUEUE_FULL' | undefined;
+export type Answer = boolean | number | 'UNKNOWN_QUEUE' | 'QUEUE_FULL' | 'duplicate' | undefined;
 
 interface Published {
   readonly queues: readonly number[];
@@ -42,6 +43,8 @@ export class ShardModel {
   readonly #copies = new Map<number, Map<number, number>>();
   readonly #prepared = new Map<string, { readonly published: Published[]; readonly settled: Settled[] }>();
   readonly #committed = new Set<string>();
+  /** The sessions of clients' workers, by key. */
+  readonly #workers = new Map<string, number>();
   #queueCount = 0;
   #now = 0;
   #version = 1;
@@ -82,6 +85,7 @@ export class ShardModel {
 
   /** @param engine the real state before it has applied the command @returns the answer, for commands that answer true, false or a ticket */
   apply(command: ShardCommand, entry: Entry, engine: ShardState): Answer {
+    if (command[0] === 'worker') return void this.#stepWorker(command[1], command[2], entry, engine);
     this.#origin = { now: this.#now, version: entry.version, session: entry.session!.id };
     this.#waiting(command, engine);
     const answer = this.#publishing(command, entry, engine);
@@ -91,12 +95,40 @@ export class ShardModel {
     return answer;
   }
 
+  #stepWorker(key: string, step: WorkerStep, entry: Entry, engine: ShardState): void {
+    if (step[0] === 'open' && !this.#workers.has(key)) this.#workers.set(key, entry.offset);
+    const id = this.#workers.get(key);
+    if (id === undefined || step[0] === 'open') return;
+    const inSession = { ...entry, body: entry.body, session: { id } } as Entry;
+    const consumers = [...this.queues.values()]
+      .flatMap((queue) => queue.consumers)
+      .filter(({ holder }) => holder.startsWith(`${id}/`));
+    if (step[0] === 'deny') return void this.apply(['cancel', step[1], step[2]], inSession, engine);
+    if (step[0] === 'run') {
+      const [, command] = step;
+      const isRepeat = command[0] === 'consume' && consumers.some(({ holder }) => holder === `${id}/${command[2]}`);
+      return void (isRepeat || this.apply(command, inSession, engine));
+    }
+    for (const consumer of consumers) consumer.isAway = step[0] !== 'back';
+    const unsent = step[0] === 'back' ? [] : Array.from(engine.holds.values(step[1] + 1), ({ number }) => number);
+    this.#settle(this.#held([['unseen', unsent]], id, engine));
+    if (step[0] !== 'end') return;
+    this.#workers.delete(key);
+    this.endSession(id);
+  }
+
   #publishing(command: ShardCommand, { offset, body, session }: Entry, engine: ShardState): Answer {
     const staged = this.#staged.get(session!.id) ?? [];
     if (command[0] === 'publish' || command[0] === 'move' || command[0] === 'stage') {
       const [, queues, envelope] = command;
       const published = { queues, envelope, offset, size: envelope[0] * CHUNK_BYTES + body!.length };
-      if (command[0] === 'publish') return this.#publish(published, false);
+      if (command[0] === 'publish') {
+        const repeated = command[4] ? queues.filter((id) => this.queues.get(id)?.isDuplicate(envelope, this.#now)) : [];
+        const isAccepted = this.#publish(published, false);
+        for (const id of repeated)
+          if (envelope[7]) this.queues.get(id)!.refuse(envelope[7], envelope[8] ?? 0, this.#origin);
+        return isAccepted && repeated.length > 0 ? 'duplicate' : isAccepted;
+      }
       if (command[0] === 'stage') return void this.#staged.set(session!.id, [...staged, published]);
       if (this.#origin.version >= 2 && command[4] && !queues.some((id) => this.queues.has(id))) return 'UNKNOWN_QUEUE';
       const key = `${command[3][0]}/${command[3][1]}`;
@@ -237,6 +269,7 @@ export class ShardModel {
         new ModelQueue(command[2], command[3] === undefined ? undefined : session!.id, this.#now, () => this.#version),
       );
     }
+    if (command[0] === 'declare') this.queues.get(this.#ids.get(command[1])!)!.revise(command[2]);
     if (command[0] === 'touch') this.#use(command[1]);
     if (command[0] === 'copy') this.#copies.set(session!.id, copies.set(command[1], offset));
     if (command[0] === 'relocate') {
