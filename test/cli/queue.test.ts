@@ -1,8 +1,10 @@
 // `varve queue` and the queue metrics, on one node.
 import { expect, test, vi } from 'vitest';
 import { openQueues, queueMachines } from '../../src/queue/main.js';
-import { startCluster, until } from '../cluster/harness.js';
-import { varve as run } from './varve.js';
+import { serveClients } from '../../src/queue/service/serve-clients.js';
+import { freePorts, startCluster, until } from '../cluster/harness.js';
+import { fastDirectory } from '../temporary-directory.js';
+import { varve as run, startVarve } from './varve.js';
 
 test('an operator lists, inspects, redrives and purges queues, and sees their metrics', async () => {
   const cluster = await startCluster(1, { machines: queueMachines() });
@@ -60,4 +62,48 @@ test("an operator can neither create a queue with a reserved name nor change a b
   for (const name of ['@jms:scheduled', '@%2F:delayed'])
     await expect(admin.deleteQueue(name), name).rejects.toThrow('is internal');
   await admin.deleteQueue('@jms:durable/a');
+});
+
+test("a node without a broker's listener creates its first queue on request, and an operator changes its retries", async () => {
+  const broker = `127.0.0.1:${(await freePorts(1))[0]}`;
+  await startVarve(
+    'node',
+    '--id',
+    '1',
+    '--cluster-id',
+    'a',
+    '--data',
+    fastDirectory(),
+    '--format-if-missing',
+    '--listen',
+    broker,
+  );
+  const varve = (...args: string[]) => run('queue', ...args, '--broker', broker);
+  const queues = await openQueues({ brokers: [broker] });
+  await expect(queues.publish('mail', { body: 'a' })).rejects.toMatchObject({ code: 'UNKNOWN_QUEUE' });
+  expect(await varve('list')).toMatchObject({ code: 1, stderr: expect.stringContaining('this cluster has no queues') });
+
+  expect(await varve('create', 'mail', '--max-deliveries', '2', '--ack-timeout-ms', '500')).toMatchObject({ code: 0 });
+  await queues.publish('mail', { body: 'kept' });
+  const changes = ['--backoff-ms', '10, 20', '--ack-timeout-ms', 'none', '--dead-letter-queue', 'failed'];
+  expect((await varve('alter', 'mail', ...changes)).stdout).toMatch(
+    /revision: 1\nmaxDeliveries: 2\nbackoffMs: \[10,20\]\ndeadLetter/,
+  );
+  const { ready, settings } = JSON.parse((await varve('describe', 'mail', '--json')).stdout);
+  expect([ready, settings]).toEqual([
+    1,
+    { revision: 1, maxDeliveries: 2, backoffMs: [10, 20], deadLetter: { queue: 'failed' } },
+  ]);
+  expect(await varve('alter', 'mail')).toMatchObject({ code: 2, stderr: expect.stringContaining('give a setting') });
+  await queues.close();
+});
+
+test('the first queue is refused while a node could not hold it', async () => {
+  const cluster = await startCluster(2, (id) => ({ machines: id === 1 ? queueMachines() : {}, topics: [] }));
+  serveClients(cluster.node(1), () => openQueues(cluster.node(1))).openOnDemand();
+  const queues = await openQueues({ brokers: [`127.0.0.1:${cluster.peers[0].port}`] });
+  await expect(queues.declare('mail')).rejects.toThrow('node 2 cannot hold any');
+  await expect(cluster.admin().createQueue('mail')).rejects.toThrow('node 2 cannot hold any');
+  expect(cluster.node(1).cluster.view.topic('__queue_shards')).toBeUndefined();
+  await queues.close();
 });

@@ -4,6 +4,7 @@ import { ClusterClient } from '../../src/client/cluster-client.js';
 import { resolveClientOptions } from '../../src/client/resolved-options.js';
 import { FEATURE_LEVEL } from '../../src/conventions/features.js';
 import { Admin, type Node, type NodeEvent, type NodeOptions } from '../../src/main.js';
+import { openClient } from '../../src/queue/client/queue-client.js';
 import { openQueues, type QueueEngine, queueMachines } from '../../src/queue/main.js';
 import { CopyReferee } from '../../torture/sim/copy-referee.js';
 import { EventKind, EventLoop } from '../../torture/sim/event-loop.js';
@@ -36,6 +37,7 @@ export class SimulatedCluster {
   onStep: (() => void) | undefined;
   onEvent: ((event: NodeEvent & { node: number }) => void) | undefined;
   #failure: Error | undefined;
+  #clientCount = 0;
   readonly #random: Prng;
   readonly #network: SimNetwork;
   readonly #overrides: Overrides;
@@ -174,6 +176,26 @@ export class SimulatedCluster {
     const brokers = this.nodes.map(({ machine }) => `${machine.host}:${PORT}`);
     const runtime = { environment: process.environment, transport: this.#network.transportOf(process) };
     return [{ brokers, ...options }, runtime] as const;
+  }
+
+  /** A queue client in a process of its own, which a test can pause or kill. */
+  async queueClient(options: object = {}) {
+    const machine = new SimMachine(this.#loop, `client${++this.#clientCount}`, 100 + this.#clientCount, this.#fork());
+    this.#network.add(machine);
+    const process = machine.startProcess();
+    const runtime = { environment: process.environment, transport: this.#network.transportOf(process) };
+    const events: NodeEvent[] = [];
+    const queues = await openClient(
+      { ...this.client()[0], onEvent: (event) => events.push(event), ...options },
+      runtime,
+    );
+    const cut = (isCut: boolean) => {
+      for (const node of this.nodes)
+        for (const link of [this.#network.link(machine, node.machine), this.#network.link(node.machine, machine)])
+          link.isCut = isCut;
+    };
+    const sleep = (ms: number) => new Promise<void>((resolve) => process.environment.after(ms, resolve));
+    return { queues, events, process, sleep, cut, kill: () => machine.killProcess() };
   }
 
   admin(options?: object): Admin {

@@ -1,0 +1,93 @@
+/** The rights of queue clients, by the names in their certificates. */
+import { expect, onTestFinished, test } from 'vitest';
+import { Admin } from '../../src/main.js';
+import { openQueues, queueMachines } from '../../src/queue/main.js';
+import { eventually, startCluster } from '../cluster/harness.js';
+import { sharedDirectory } from '../temporary-directory.js';
+import { Authority } from './authority.js';
+
+const authority = new Authority(sharedDirectory());
+
+async function start(rights: Record<string, string[]>) {
+  const authorize = ({ names, operation, resource }) =>
+    names.some((name) => rights[name.replace('CN:', '')]?.includes(`${operation} ${resource?.name}`));
+  const cluster = await startCluster(1, (id) => ({ tls: authority.node(id), machines: queueMachines(), authorize }));
+  const engine = await openQueues(cluster.node(1), { shards: 1 });
+  async function clientOf(name: string) {
+    const queues = await openQueues({
+      brokers: [`127.0.0.1:${cluster.peers[0].port}`],
+      tls: authority.client(name),
+      onEvent() {},
+    });
+    onTestFinished(() => queues.close());
+    return queues;
+  }
+  return { engine, clientOf };
+}
+
+test('each call needs its right on its queue, and a refusal does not tell whether a queue exists', async () => {
+  const { engine, clientOf } = await start({ web: ['produce mail'], worker: ['consume mail'], owner: ['admin mail'] });
+  await engine.declare('mail');
+  await engine.declare('secret');
+  const calls = {
+    declare: (queues, name) => queues.declare(name),
+    stats: (queues, name) => queues.stats(name),
+    publish: (queues, name) => queues.publish(name, { body: 'a' }),
+    peek: (queues, name) => queues.peek(name, 1),
+    work: async (queues, name) => (await queues.work(name, () => {})).stop(),
+    purge: (queues, name) => queues.purge(name),
+    revise: (queues, name) => queues.declare(name, { revision: 1 }),
+    forward: (queues, name) => queues.declare(name, { revision: 2, deadLetter: { queue: 'failed' } }),
+    delete: (queues, name) => queues.delete(name),
+  };
+  async function allowed(user: string, queue: string): Promise<string[]> {
+    const queues = await clientOf(user);
+    const names = [];
+    for (const [name, call] of Object.entries(calls)) {
+      const code = await call(queues, queue).then(
+        () => undefined,
+        (error) => error.code,
+      );
+      if (code === undefined) names.push(name);
+      else expect(code, `${user} ${name} ${queue}`).toBe('NOT_AUTHORIZED');
+    }
+    return names;
+  }
+  expect(await allowed('web', 'mail')).toEqual(['declare', 'stats', 'publish']);
+  expect(await allowed('worker', 'mail')).toEqual(['declare', 'stats', 'peek', 'work', 'purge']);
+  for (const queue of ['secret', 'missing']) expect(await allowed('owner', queue)).toEqual([]);
+  expect(await allowed('owner', 'mail')).toEqual(['declare', 'stats', 'revise', 'delete']);
+});
+
+test('a redrive needs the right on its target', async () => {
+  const { engine, clientOf } = await start({ support: ['consume failed'] });
+  for (const name of ['failed', 'secret']) await engine.declare(name);
+  await engine.publish('failed', { body: 'a' });
+  const queues = await clientOf('support');
+  await expect(queues.redrive('failed', { to: 'secret' })).rejects.toMatchObject({ code: 'NOT_AUTHORIZED' });
+  expect(await engine.stats('failed')).toMatchObject({ ready: 1 });
+});
+
+test('a worker whose right is revoked gets no further job', async () => {
+  const authorize = ({ names }) => names.includes('CN:worker');
+  const cluster = await startCluster(1, (id) => ({ tls: authority.node(id), machines: queueMachines(), authorize }));
+  const engine = await openQueues(cluster.node(1), { shards: 1 });
+  await engine.declare('mail');
+  const queues = await openQueues({
+    brokers: [`127.0.0.1:${cluster.peers[0].port}`],
+    tls: authority.client('worker'),
+    onEvent() {},
+  });
+  const admin = new Admin({ node: cluster.node(1) });
+  onTestFinished(() => Promise.all([queues.close(), admin.close()]));
+  const bodies: string[] = [];
+  await queues.work('mail', ({ message }) => void bodies.push(`${message.body}`));
+  await engine.publish('mail', { body: 'before' });
+  await eventually(() => expect(bodies).toEqual(['before']));
+
+  const rule = { who: 'CN:worker', may: 'consume', on: 'queue', name: 'mail', isPrefix: false, isDeny: true };
+  await admin.changeAccess([{ type: 'add-rule', rule }]);
+  await engine.publish('mail', { body: 'after' });
+  await eventually(async () => expect(await engine.stats('mail')).toMatchObject({ ready: 1, consumers: 0 }));
+  expect(bodies).toEqual(['before']);
+});
