@@ -1,6 +1,6 @@
 /**
  * `npm run measure -- jobs`: compares the throughput and latency of a Varve worker, on one node and on three, with a BullMQ worker on Redis
- * with `appendfsync always`. It exits with 1 if the throughput of one node, relative to BullMQ's, misses `TARGET`.
+ * with `appendfsync always`. Every worker crosses a socket. It exits with 1 if a target is missed.
  */
 import { Cleanup } from '../../harness/cleanup.js';
 import { writeOutput } from '../../harness/output-paths.js';
@@ -12,7 +12,17 @@ import { BULLMQ_VERSION, type JobSystem, startBullMq, startVarve } from './jobs/
 import type { JobsLoad, JobsResult } from './results/program-results.js';
 
 const CONCURRENCIES = [1, 50];
-const TARGET = { concurrency: 50, ratio: 2 };
+const MIB = 1024 * 1024;
+const IDLE_WORKERS = { count: 1000, maxBytes: 100 * MIB };
+/** At this concurrency, each system after BullMQ must reach a multiple of an earlier system's rate. */
+const TARGETS = {
+  concurrency: 50,
+  systems: [
+    { ratio: 2, to: 0 },
+    { ratio: 1, to: 0 },
+    { ratio: 0.9, to: 1 },
+  ],
+};
 
 const { rounds, roundMs, json } = script('measure jobs', 'jobs a second and their p99, on Varve and on BullMQ')
   .option('--rounds <n>', 'measured rounds of each system, after one to warm up', integerArgument(1, 100), 5)
@@ -70,12 +80,17 @@ function fail(why: string): never {
   process.exit(2);
 }
 
+function judge(what: string, isMet: boolean): void {
+  console.log(`    ${what}: ${isMet ? 'met' : 'MISSED'}`);
+  if (!isMet) process.exitCode = 1;
+}
+
 function shown(values: readonly number[], digits: number): string {
   const { median, min, max } = spread(values)!;
   return `${median.toFixed(digits)} (${min.toFixed(digits)} to ${max.toFixed(digits)})`;
 }
 
-/** Measures the systems in turns. BullMQ is the first, and one node of Varve the second. */
+/** Measures the systems in turns. BullMQ is the first. */
 async function compare(systems: readonly JobSystem[], concurrency: number): Promise<JobsLoad> {
   const runs = systems.map((system) => ({ system, count: 100, rates: [] as number[], p99s: [] as number[] }));
   for (const run of runs) {
@@ -98,19 +113,35 @@ async function compare(systems: readonly JobSystem[], concurrency: number): Prom
     const ratio = median(rates) / median(base);
     const { min, max } = spread(rates.map((rate, round) => rate / base[round]!))!;
     const compared = i === 0 ? '' : `, ratio ${ratio.toFixed(2)} (${min.toFixed(2)} to ${max.toFixed(2)})`;
-    console.log(`  ${system.name.padEnd(18)} ${shown(rates, 0)} jobs/s${compared}, p99 ${shown(p99s, 1)} ms`);
-    if (i !== 1 || concurrency !== TARGET.concurrency) continue;
-    console.log(`  target ${TARGET.ratio}: ${ratio >= TARGET.ratio ? 'met' : 'MISSED'}`);
-    if (ratio < TARGET.ratio) process.exitCode = 1;
+    console.log(`  ${system.name.padEnd(36)} ${shown(rates, 0)} jobs/s${compared}, p99 ${shown(p99s, 1)} ms`);
+    const target = TARGETS.systems[i - 1];
+    if (target === undefined || concurrency !== TARGETS.concurrency) continue;
+    const other = runs[target.to]!;
+    const reached = median(rates) / median(other.rates);
+    judge(
+      `${reached.toFixed(2)} times the rate of ${other.system.name}, target ${target.ratio}`,
+      reached >= target.ratio,
+    );
   }
   return { concurrency, systems: runs.map(({ system, rates, p99s }) => ({ name: system.name, rates, p99s })) };
 }
 
 const cleanup = new Cleanup();
-const systems = [await startBullMq(cleanup), await startVarve(1, cleanup), await startVarve(3, cleanup)];
+const crowded = await startVarve('Varve, one node, 1,000 idle workers', 1, cleanup);
+const idleBytes = await crowded.addIdleWorkers(IDLE_WORKERS.count);
+judge(
+  `${IDLE_WORKERS.count} idle workers cost a node ${(idleBytes / MIB).toFixed(0)} MiB`,
+  idleBytes < IDLE_WORKERS.maxBytes,
+);
+const systems = [
+  await startBullMq(cleanup),
+  await startVarve('Varve, one node', 1, cleanup),
+  await startVarve('Varve, three nodes', 3, cleanup),
+  crowded,
+];
 const loads: JobsLoad[] = [];
 for (const concurrency of CONCURRENCIES) loads.push(await compare(systems, concurrency));
-const result: JobsResult = { peer: `BullMQ ${BULLMQ_VERSION}`, roundMs, loads };
+const result: JobsResult = { peer: `BullMQ ${BULLMQ_VERSION}`, roundMs, loads, idleBytes };
 if (json !== undefined) writeOutput(json, jsonText(result));
-// The nodes inside this process would keep it alive. Exiting ends them, and makes `cleanup` kill the servers in other processes.
+// The clients would keep this process alive. Exiting makes `cleanup` kill the servers.
 process.exit();

@@ -1,12 +1,12 @@
-/** The job queues that are compared. Each stores a job, and later its result, with an fsync. Their workers run in this process. */
+/** The job queues that are compared. Each stores a job, and later its result, with an fsync. Servers have processes of their own, and workers run in this one. */
 import { createRequire } from 'node:module';
-import { join } from 'node:path';
 import type { Cleanup } from '../../../harness/cleanup.js';
 import { freePorts } from '../../../harness/free-ports.js';
 import { compiled } from '../../../harness/package-root.js';
+import { memoryBytes } from '../../../harness/process-cost.js';
+import { openQueues } from '../../../src/queue/main.js';
 import { startServer } from '../../peers/server.js';
 import { installOnce, startRedis } from '../adapters/backends.js';
-import { startQueueNode } from './queue-node.js';
 
 export const BULLMQ_VERSION = '6.9.0';
 const BULLMQ_PACKAGES = [`bullmq@${BULLMQ_VERSION}`, 'ioredis@6.2.0'];
@@ -49,29 +49,47 @@ export async function startBullMq(cleanup: Cleanup): Promise<JobSystem> {
   };
 }
 
-/** The first node runs in this process, and each other in its own. */
-export async function startVarve(nodes: number, cleanup: Cleanup): Promise<JobSystem> {
-  const ports = await freePorts(nodes);
-  for (let id = 2; id <= nodes; id++) {
-    const args = [compiled('bench/measure/jobs/peer-process.js'), `${id}`, ...ports.map(String)];
-    startServer({ name: `varve ${id}`, command: process.execPath, args, folder: cleanup.folder() }, cleanup);
-  }
-  const engine = await startQueueNode(1, ports, join(cleanup.folder(), 'data'));
-  // The time-out equals the duration of BullMQ's lock on a job.
-  const { queue } = await engine.declare(QUEUE, { ackTimeoutMs: 30_000 });
-  const publish = (id: number) => engine.publish([queue], { body: Buffer.from(JSON.stringify(dataOf(id))) });
+export interface VarveSystem extends JobSystem {
+  /** Starts workers of other queues in another process. @returns by how many bytes the first node's memory has grown */
+  addIdleWorkers(count: number): Promise<number>;
+}
+
+/** Starts nodes as `varve node` does by default, and a client of theirs. */
+export async function startVarve(name: string, nodes: number, cleanup: Cleanup): Promise<VarveSystem> {
+  const brokers = (await freePorts(nodes)).map((port) => `127.0.0.1:${port}`);
+  const run = (title: string, program: string, args: string[]) =>
+    startServer(
+      { name: title, command: process.execPath, args: [compiled(program), ...args], folder: cleanup.folder() },
+      cleanup,
+    );
+  const peers = brokers.map((address, i) => `${i + 1}@${address}`).join();
+  const servers = brokers.map((address, i) => {
+    const flags = `--id ${i + 1} --cluster-id jobs --data data --format-if-missing --listen ${address} --peers ${peers}`;
+    return run(`varve ${i + 1}`, 'src/cli/main.js', ['node', ...flags.split(' ')]);
+  });
+  const queues = await openQueues({ brokers });
+  // The lease of 30 s equals the duration of BullMQ's lock on a job.
+  await queues.declare(QUEUE);
+  const publish = (id: number) => queues.publish(QUEUE, { body: JSON.stringify(dataOf(id)) });
   return {
-    name: nodes === 1 ? 'Varve, one node' : `Varve, ${nodes} nodes`,
+    name,
     add: (ids) => inBursts(ids, (burst) => Promise.all(burst.map(publish))),
     async work(concurrency, handler) {
-      const worker = await engine.work(QUEUE, async ({ message }) => handler(JSON.parse(`${message.body}`).id), {
+      const worker = await queues.work(QUEUE, async ({ message }) => handler(JSON.parse(`${message.body}`).id), {
         concurrency,
       });
       return () => worker.stop();
     },
     async unfinished() {
-      const { ready, delayed, unacknowledged } = await engine.stats(queue);
+      const { ready, delayed, unacknowledged } = await queues.stats(QUEUE);
       return ready + delayed + unacknowledged;
+    },
+    async addIdleWorkers(count) {
+      const before = memoryBytes(servers[0]!.pid!);
+      await run('idle workers', 'bench/measure/jobs/idle-workers.js', [brokers[0]!, `${count}`]).logged(
+        'all workers wait',
+      );
+      return memoryBytes(servers[0]!.pid!) - before;
     },
   };
 }

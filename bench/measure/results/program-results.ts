@@ -46,4 +46,6 @@ export interface JobsResult {
   readonly peer: string;
   readonly roundMs: number;
   readonly loads: readonly JobsLoad[];
+  /** How much a node's memory grew when the idle workers had started. */
+  readonly idleBytes: number;
 }

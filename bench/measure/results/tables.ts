@@ -98,7 +98,7 @@ const JOBS: TableDefinition = {
   servers: [redis.server!],
   runs: [{ program: 'measure', words: 'jobs', trial: '--rounds 1 --round-ms 100', output: '--json' }],
   findings([json]) {
-    const { peer, roundMs, loads } = JSON.parse(json!) as JobsResult;
+    const { peer, roundMs, loads, idleBytes } = JSON.parse(json!) as JobsResult;
     const lines = loads.flatMap(({ concurrency, systems }) =>
       systems.map(({ name, rates, p99s }, i) => [
         `${concurrency}`,
@@ -110,7 +110,7 @@ const JOBS: TableDefinition = {
     );
     return {
       peer: `${peer} on ${redis.server!.folder.replace('redis-', 'Redis ')}`,
-      method: `The figures are medians of ${loads[0]!.systems[0]!.rates.length} rounds of ${roundMs / 1000} s.`,
+      method: `The figures are medians of ${loads[0]!.systems[0]!.rates.length} rounds of ${roundMs / 1000} s. The idle workers cost their node ${Math.round(idleBytes / 2 ** 20)} MiB.`,
       cells: [['Concurrency', 'System', 'Jobs/s', 'Ratio to BullMQ', 'p99 ms'], ...lines],
       leftColumns: 2,
     };
