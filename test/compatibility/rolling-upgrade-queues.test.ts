@@ -140,3 +140,68 @@ test('queues and sessions work through a rolling upgrade', { ...onRequest('UPGRA
   await restart(3, ROOT);
   await exercise(2, 1);
 });
+
+test("the release's workers keep running through a rolling upgrade, after which clients join them", {
+  ...onRequest('UPGRADE'),
+  timeout: 600_000,
+}, async () => {
+  const [release, folder] = [buildRelease(), temporaryDirectory()];
+  const peers = (await freePorts(3)).map((port, i) => ({ id: i + 1, host: '127.0.0.1', port }));
+  const [nodes, problems, finished] = [[], [], new Set()];
+  const settings = { maxDeliveries: 9, backoffMs: [10], deadLetter: { queue: 'failed' } };
+  const handlerOn = (where: unknown) => (job) => {
+    if (job.redeliveries === 0) throw new Error('the first attempt fails');
+    finished.add(`${job.message.body}`).add(where);
+  };
+  const restart = async (nodeId: number, root: string) => {
+    await nodes[nodeId]?.worker.stop();
+    await nodes[nodeId]?.node.close();
+    const { host, port } = peers[nodeId - 1];
+    const { openQueues, queueMachines } = loadPackage(root, 'varve/queue');
+    const node = await loadPackage(root).Node.start({
+      ...{ nodeId, peers, listen: { host, port }, dataDirectory: join(folder, `${nodeId}`), store: SMALL_STORE },
+      ...{ clusterId: 'upgrade', formatIfMissing: true, balanceAfterMs: 0, machines: queueMachines() },
+      onEvent: (event) => (event.level === 'error' || event.event === 'queue-settings-differ') && problems.push(event),
+    });
+    const queues = await openQueues(node, { shards: 1, onError: (error) => problems.push(error) });
+    const { queue } = await queues.declare('jobs', settings);
+    nodes[nodeId] = { node, queues, queue, worker: await queues.work('jobs', handlerOn(nodeId), { onError() {} }) };
+  };
+  onTestFinished(() => Promise.all(nodes.map((each) => each.node.close())));
+  const brokers = peers.map(({ host, port }) => `${host}:${port}`);
+  const admin = new (loadPackage(ROOT).Admin)({ brokers });
+  onTestFinished(() => admin.close());
+
+  /** Publishes on every node until each of these workers has finished a job, and waits for all jobs. */
+  let lastJob = 0;
+  const exercise = async (workers: unknown[]) => {
+    finished.clear();
+    const bodies = [];
+    while (!workers.every((each) => finished.has(each))) {
+      for (const { queues, queue } of nodes.slice(1)) {
+        bodies.push(`job ${++lastJob}`);
+        await queues.publish([queue], { body: Buffer.from(bodies.at(-1)) });
+      }
+    }
+    await vi.waitUntil(() => bodies.every((body) => finished.has(body)), 60_000);
+    expect(problems).toEqual([]);
+  };
+  const { openQueues } = loadPackage(ROOT, 'varve/queue');
+  await Promise.all(IDS.map((id) => restart(id, release)));
+  for (const id of IDS) {
+    await expect(openQueues({ brokers })).rejects.toMatchObject({ code: 'UNSUPPORTED_VERSION' });
+    await restart(id, ROOT);
+    for (const leader of IDS) {
+      await vi.waitFor(() => admin.transferLeadership(SHARD_TOPIC, 0, leader), 60_000);
+      await exercise(IDS);
+    }
+  }
+  await vi.waitUntil(
+    () => nodes.slice(1).every(({ node }) => node.cluster.view.featureLevel === FEATURE_LEVEL),
+    60_000,
+  );
+  const client = await openQueues({ brokers });
+  onTestFinished(() => client.close());
+  await client.work('jobs', handlerOn('client'), { onError() {} });
+  await exercise([...IDS, 'client']);
+});
