@@ -104,12 +104,12 @@ test('an extended deadline and the reason for a rejection survive snapshots, rel
     { machines: queueMachines({ reclaimBytes: 1 << 20, sessionTimeoutMs: 30_000 }) },
   ));
 
-test('openQueues without a node points to the AMQP listener', async () => {
+test('openQueues names its three forms when it is given something else', async () => {
   const admin = new Admin({ brokers: ['127.0.0.1:1'] });
-  for (const given of [undefined, { brokers: ['127.0.0.1:1'] }, admin])
+  for (const given of [undefined, {}, './jobs', admin])
     await expect(openQueues(given)).rejects.toMatchObject({
       code: 'INVALID_ARGUMENT',
-      message: expect.stringContaining('AMQP listener'),
+      message: expect.stringContaining('{ directory }, { brokers }, or a Node'),
     });
   await admin.close();
 });
