@@ -28,6 +28,7 @@ import { parseChoice, parsePath } from '../src/input/values.js';
 import { VarveError } from '../src/errors/errors.js';
 import { microCommand } from './micro.js';
 import { connectRemote, type RemoteFlags, remoteKindOf, withRemote } from './remote/flags.js';
+import { fittedTo } from './remote/fitted-plan.js';
 import { runBench } from './run.js';
 import { tuneCommand } from './tune/command.js';
 import { benchTarget } from './target/command.js';
@@ -50,9 +51,9 @@ const EXIT_HELP = `
 Exit code: 0 done; 1 a guarantee was violated, or the run could not finish;
 2 invalid flag.`;
 const SETTINGS_HELP = `
-Without --preset, --acks or --flush measures only the table of those two, in
-about a minute. Add --rounds, or several values of another setting, to filter
-the preset "default" instead.`;
+A command with --acks, --flush or a list of values is a question. It gets one
+table, with a row for each combination of the values. With --preset, --rounds,
+--survival or --no-curves, the values filter a preset instead.`;
 const WORKLOAD_HELP = `
 Batching and compression are advised for a workload. Its defaults are
 --rate ${ORDINARY.ratePerSecond} --producers ${ORDINARY.producers} --partitions ${ORDINARY.partitions} --keys ${ORDINARY.keys} --p99 ${ORDINARY.p99BudgetMs}
@@ -77,7 +78,7 @@ export function benchCommand(): Command {
     .addCommand(microCommand())
     .option(
       '--preset <name>',
-      `one of ${Object.keys(PRESETS).join(', ')} (default: "default"; for your cluster, or with only --acks or --flush, "start")`,
+      `one of ${Object.keys(PRESETS).join(', ')} (default: "default"; for your cluster, or for a question, "start")`,
     )
     .option(
       '--environment <list>',
@@ -89,7 +90,7 @@ export function benchCommand(): Command {
     .option('--round-trip <ms>', 'emulate this round trip between nodes, and to clients')
     .option('--bandwidth <rate>', "emulate this speed of each node's link: 100Mbit, 10G")
     .option('--acks <list>', 'any of 0, 1, all')
-    .option('--flush <list>', 'any of sync, async, none')
+    .option('--flush <list>', 'any of sync, async, none; with --kafka, sync (flush.messages=1) or none')
     .option('--batch <list>', 'batch sizes (16k, 256k), or 1 for one record per batch')
     .option('--compression <list>', 'any of none, gzip, snappy, lz4, zstd')
     .option('--size <list>', 'record sizes: 100, 1k')
@@ -103,7 +104,10 @@ export function benchCommand(): Command {
       '--partitions <list>',
       'partition counts; each producer sends to all in turn (default: 1, and 24 in the advice)',
     )
-    .option('--replicas <list>', 'replication factors: 1 to 3, or on your cluster up to 9 (default: 3)')
+    .option('--replicas <list>', 'replication factors: 1 to 5, or on your cluster up to 9 (default: 3)')
+    .option('--min-insync <list>', 'values of min.insync.replicas')
+    .option('--idempotence <list>', 'any of on, off (default: on with acks=all, which alone can have it)')
+    .option('--far-replica <list>', "what one follower's round trip is longer by, as in another region: 0, 70ms")
     .option('--linger <list>', 'milliseconds that a batch waits for more records (default: 0)')
     .option('--window <n>', 'records in flight per producer')
     .option('--rate <n>', 'open loop: records per second over all producers (default: closed loop)')
@@ -231,31 +235,34 @@ function folderOf(startedAt: string): string {
 }
 
 async function bench(
-  plan: BenchPlan,
+  given: BenchPlan,
   flags: OutputFlags,
   kept = new KeptRun(),
   resumed?: UnfinishedRun,
 ): Promise<void> {
-  const kind = remoteOf(plan);
+  const kind = remoteOf(given);
   if (kind !== remoteKindOf(flags)) {
     const advice = kind
       ? `a running cluster: name it again with --${kind}`
       : 'local nodes: leave out --broker and --kafka';
     throw new VarveError('INVALID_CONFIG', `that run measured ${advice}`);
   }
-  const paths = outputPaths(flags, plan, resumed?.startedAt ?? new Date().toISOString());
+  const paths = outputPaths(flags, given, resumed?.startedAt ?? new Date().toISOString());
+  // A resumed run completes the files that the interrupt left partial, whatever it is asked to write itself.
+  const earlier: readonly OutputPaths[] = resumed?.outputs ?? [];
+  const hasOwnPaths = earlier.length === 0 || Object.keys(paths).length > 0;
+  const outputsOf = ({ startedAt }: Pick<BenchResult, 'startedAt'>): OutputPaths[] =>
+    distinctOutputs([...earlier, ...(hasOwnPaths ? [withDefaults(paths, startedAt)] : [])]);
   const dir = flags.dir === undefined ? resumed?.dir : dataFolder(flags.dir);
   await inWorkspace({ ...flags, dir }, async (workspace) => {
     const latencies = new LatencyLogs();
     if (resumed !== undefined) latencies.restore(resumed.latencies);
     const remote = kind && (await connectRemote(kind, flags));
+    const plan = remote ? await fittedTo(remote, given) : given;
     const screen = new Screen();
     const report = async (result: BenchResult): Promise<void> => {
       process.stdout.write(screen.report(result, flags.client));
-      await writeFiles(result, paths);
-      if (paths.hgrm !== undefined) {
-        process.stdout.write(`latencies of ${latencies.write(paths.hgrm)} settings: ${printable(paths.hgrm)}\n`);
-      }
+      for (const each of outputsOf(result)) await writeFiles(result, each, latencies);
     };
     let soFar: BenchResult | undefined;
     let interrupted: Promise<void> | undefined;
@@ -273,7 +280,8 @@ async function bench(
       command: resumed?.command ?? commandLine(),
       latencies,
       save: (run, tell) => {
-        if (remote === undefined && !interrupted) kept.save({ ...run, ...(dir !== undefined && { dir }) }, tell);
+        if (remote !== undefined || interrupted) return;
+        kept.save({ ...run, outputs: outputsOf(run), ...(dir !== undefined && { dir }) }, tell);
       },
       publish: (result, tables) => {
         if (interrupted) return;
@@ -309,14 +317,27 @@ function outputPaths(flags: OutputFlags, plan: BenchPlan, startedAt: string): Ou
   return paths;
 }
 
-async function writeFiles(result: BenchResult, given: OutputPaths): Promise<void> {
-  const folder = resolve(folderOf(result.startedAt));
+function withDefaults(given: OutputPaths, startedAt: string): OutputPaths {
+  const folder = resolve(folderOf(startedAt));
   const defaults = { json: join(folder, 'result.json'), html: join(folder, 'report.html') };
-  const paths = given.json === undefined && given.html === undefined ? { ...given, ...defaults } : given;
+  return given.json === undefined && given.html === undefined ? { ...given, ...defaults } : given;
+}
+
+/** Leaves each path only where it comes last, so that no file is written twice. */
+function distinctOutputs(all: readonly OutputPaths[]): OutputPaths[] {
+  return all.map((paths, i) => {
+    const later = all.slice(i + 1).flatMap(Object.values);
+    return Object.fromEntries(Object.entries(paths).filter(([, path]) => !later.includes(path)));
+  });
+}
+
+async function writeFiles(result: BenchResult, paths: OutputPaths, latencies: LatencyLogs): Promise<void> {
   await writeResult('JSON', paths.json, () => jsonText(result));
   // The report is imported lazily, because the chart library is slow to load.
   await writeResult('page', paths.html, async () => (await import('./report/html.js')).resultPage(result));
   await writeResult('CSV', paths.csv, () => resultCsv(result));
   await writeResult('Markdown', paths.markdown, () => resultMarkdown(result));
   await writeResult('JUnit', paths.junit, () => resultJunit(result));
+  if (paths.hgrm !== undefined)
+    process.stdout.write(`latencies of ${latencies.write(paths.hgrm)} settings: ${printable(paths.hgrm)}\n`);
 }

@@ -5,22 +5,21 @@ const QUESTIONS = `Usage: varve bench [options] [command]
 
 Measures the speed and the data loss of each setting, and writes a report.
 
-What does acks cost, and what does it lose? (1 minute; also with --flush)
+What does a setting cost, and what does it lose? (about a minute each)
   $ varve bench --acks 0,1,all
-Which acks, flush, batch size and codec should I use? (5 minutes)
-  $ varve bench --preset start
-... for my workload, or on my own disk?
-  $ varve bench --preset start --rate 5000 --p99 50 --payload events.ndjson
-  $ varve bench --preset start --environment local --dir /var/lib/varve
-How fast is my cluster, and how should I set up its topics?
+  $ varve bench --replicas 1,3,5 --environment cloud
+  $ varve bench --idempotence on,off --partitions 1,12 --environment cloud
+... with one replica in another region, and by min.insync.replicas?
+  $ varve bench --far-replica 0,70ms --min-insync 2,3
+Which acks, flush, batch size and codec should I use? (4 minutes)
+  $ varve bench --preset start [--rate 5000 --p99 50 --payload events.ndjson]
+How fast is my Kafka, what does flush.messages=1 cost, and what should change?
   $ varve bench --kafka host:9092
+  $ varve bench --kafka host:9092 --flush sync,none
   $ varve bench tune --kafka host:9092
-What is the highest rate within my p99?
-  $ varve bench knee --p99 10
-Is my change slower?
-  $ varve bench ab ../main-checkout
-How do other brokers compare?
-  $ varve bench peers
+What is the highest rate within my p99?   $ varve bench knee --p99 10
+Is my change slower?                      $ varve bench ab ../main-checkout
+How do other brokers compare?             $ varve bench peers
 
 All flags, presets and commands: varve bench --help-all
 `;

@@ -2,23 +2,23 @@
  * The order of a run's parts, which is the same for every preset. Each part skips what its plan lacks, and what the findings already have, so
  * a resumed run takes the same path. Everything that a run starts is ended, and everything that it writes is removed, with its workspace.
  */
+import { availableParallelism } from 'node:os';
 import { findPowerSupply } from '../harness/power/power-supply.js';
 import { Progress, type StepKinds } from '../harness/report/progress.js';
 import { invariant } from '../src/errors/errors.js';
 import { CURVE_LOADS, pointSeconds } from './knee/curve.js';
-import { factsOf, workloadText } from './load/workload.js';
 import { readFreeCores } from './machine/free-cores.js';
 import { say } from './machine/workspace.js';
 import type { EnvironmentName } from './plan/environments.js';
 import { faultKind } from './plan/fault.js';
 import { type BenchPlan, cellsOf, remoteOf } from './plan/plan.js';
-import { isRanked, mainEnvironment, RANKING_ROUNDS, rankingsOf } from './plan/rankings.js';
+import { isRanked, mainRows, RANKING_ROUNDS, rankingsOf } from './plan/rankings.js';
 import { batchingStrikes, firstStrikes, type Strike, strikesOf } from './plan/strikes.js';
 import { ByteCapReached } from './remote/remote-cluster.js';
-import { OWN_WORKLOAD } from './report/advice.js';
 import { intentionOf } from './report/progress-text.js';
 import { Findings } from './result/findings.js';
 import type { BenchResult } from './result/result.js';
+import { busyProblem } from './result/round-marks.js';
 import { SingleProducer, singleProducerSteps } from './round/single-producer.js';
 import { measureSlowFollower, slowFollowerSeconds, slowFollowerSteps } from './round/slow-follower.js';
 import { Clusters } from './run/clusters.js';
@@ -33,12 +33,13 @@ import { possibleStrikes } from './survival/survival-test.js';
 
 /** The largest fraction of the time budget that is reserved for fault tests that run after the rounds. */
 const STRIKES_BUDGET_SHARE = 0.5;
+/** After this time, the first table waits for no further fault, so that it comes within a minute. */
+const FIRST_TABLE_SECONDS = 52;
 
 export async function runBench(options: RunOptions): Promise<BenchResult> {
   const { plan, folder, cleanup } = options;
   invariant(!remoteOf(plan) === !options.remote, 'a plan for a running cluster comes with its connection');
   const records = await recordsOf(plan);
-  if (records.stated) say(`Workload: ${workloadText(factsOf(records.stated.workload))}\n${OWN_WORKLOAD}`);
   say(intentionOf(plan));
   const findings = options.resumed?.findings ?? new Findings();
   const planned = await possibleStrikes(strikesOf(plan), findings.warnings);
@@ -94,7 +95,7 @@ class Run {
       const ofBatching = await measureBatchingRisks(run);
       const strikes = ranked ? [...this.#planned, ...ofBatching] : [...ofBatching, ...this.#planned];
       await injectFaults(run, strikes, this.#single);
-      if (ranked) await this.#spareRounds();
+      await this.#judged('the extra rounds', () => this.#single.settleDoubts((seconds) => run.hasTime(seconds)));
     } catch (error) {
       const hasTable = findings.rankings.some(({ subject }) => subject === 'pipelined');
       const hasCells = findings.cells.length === cellsOf(plan).length;
@@ -107,34 +108,55 @@ class Run {
   }
 
   /**
-   * Measures the main table: the speed of each acks and flush setting, and the records that it loses in faults. The table is shown early,
-   * after one round and the faults of `firstStrikes`, and again when it is complete.
+   * Measures the main table: the speed of each row, and the records that it loses in faults. The table is shown once early, after one round
+   * and the faults of `firstStrikes`.
    */
   async #mainTable(): Promise<void> {
     const run = this.#run;
     const { plan, findings } = run;
-    const { name } = mainEnvironment(plan);
-    await this.#clusters.start([name]);
-    await this.#clusters.warmUp([name]);
-    await this.#single.rankDurabilities(1);
-    run.save();
-    const first = firstStrikes(this.#planned).length;
+    const names = [...new Set(mainRows(plan).map(({ environment = 'local' }) => environment))];
+    await this.#clusters.start(names);
+    await this.#clusters.warmUp(names);
+    await this.#judged('round 1', () => this.#single.rankDurabilities(1));
+    // A question's rows all have faults of their own, so its table waits for those.
+    const first = plan.mainTableOnly ? this.#planned.length : firstStrikes(this.#planned).length;
+    let isShown = findings.strikesDone > first;
     const showFirst = (): void => {
-      // With three early faults, the table is also shown after the first: a run with so many settings has taken most of a minute by then.
-      if (findings.strikesDone === first || (findings.strikesDone === 1 && first > 2)) run.publish('main');
+      const isDue = findings.strikesDone === first || (findings.strikesDone > 0 && run.elapsed > FIRST_TABLE_SECONDS);
+      if (isShown || !isDue) return;
+      isShown = true;
+      run.publish('main');
     };
     showFirst();
     await injectFaults(run, this.#planned, this.#single, showFirst);
     await this.#clusters.start(this.#rankedEnvironments);
-    for (let round = 1; round <= RANKING_ROUNDS.min; round += 1) {
-      const began = run.elapsed;
-      await this.#single.rankAll(round);
-      findings.rankingRoundSeconds = Math.max(findings.rankingRoundSeconds, run.elapsed - began);
-      run.save();
+    for (let round = 1; round <= RANKING_ROUNDS.min; round += 1)
+      await this.#judged(round === 1 ? 'the first round of batch sizes and codecs' : `round ${round}`, () =>
+        this.#single.rankAll(round),
+      );
+    await this.#judged('the rounds at a fixed rate', () => this.#single.timeSteadyLoads());
+  }
+
+  /**
+   * Measures a part of the main table, and saves it. The table has so few rounds that a disturbed one would spoil it. Such a round is
+   * measured once more if the other programs have stopped, and otherwise makes the run invalid.
+   */
+  async #judged(name: string, measure: () => Promise<void>): Promise<void> {
+    const { findings, progress } = this.#run;
+    const attempt = async (): Promise<string | undefined> => {
+      const before = findings.othersCpuPercents.length;
+      await measure();
+      return busyProblem(findings.othersCpuPercents.slice(before));
+    };
+    const discard = findings.markSpeeds();
+    let problem = await attempt();
+    if (problem !== undefined && (await readFreeCores()) === availableParallelism()) {
+      progress.note(`other programs disturbed ${name}, so it is measured again`);
+      discard();
+      problem = await attempt();
     }
-    await this.#single.timeSteadyLoads();
-    run.save();
-    if (!plan.mainTableOnly) run.publish('overview');
+    if (problem !== undefined) findings.problems.push(`${name}: ${problem}`);
+    this.#run.save();
   }
 
   /** Measures the peak rates, and what is derived from them: light loads, advice and curves. @param strikes the faults that come afterwards */
@@ -155,18 +177,6 @@ class Run {
     });
     if (strikes + curves > 0) run.publish('details');
     await measureCurves(run, this.#clusters.measure, reservedSeconds);
-  }
-
-  /** Spends the rest of the time budget on further rounds of the rankings. */
-  async #spareRounds(): Promise<void> {
-    const { survival, budgetSeconds = 0 } = this.#run.plan;
-    // A run without faults should end sooner, so the spare rounds do not use the share of the budget that is meant for faults.
-    const unspentSeconds = survival === 'none' ? STRIKES_BUDGET_SHARE * budgetSeconds : 0;
-    for (let round = RANKING_ROUNDS.min + 1; round <= RANKING_ROUNDS.max; round += 1) {
-      if (!this.#run.hasTime(this.#run.findings.rankingRoundSeconds + unspentSeconds)) return;
-      await this.#single.rankAll(round);
-      this.#run.save();
-    }
   }
 
   get #rankedEnvironments(): EnvironmentName[] {

@@ -7,6 +7,6 @@ const browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? 
 const width = 1180;
 const page = await browser.newPage({ viewport: { width, height: 1200 }, colorScheme });
 await page.goto(pathToFileURL(report).href);
-const { y, height } = await page.locator('.safety').boundingBox();
+const { y, height } = await page.locator('.method').boundingBox();
 await page.screenshot({ path, clip: { x: 0, y: 0, width, height: y + height + 12 } });
 await browser.close();

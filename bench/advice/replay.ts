@@ -23,6 +23,8 @@ export interface ReplayTarget {
   /** The client that its producers batch like. */
   readonly client: Client;
   producer(settings: Batching): Promise<ReplayProducer>;
+  /** The most that producers with these settings may hold unacknowledged. Default: `IN_FLIGHT_BYTES`. */
+  inFlightBytes?(settings: Batching): Promise<number>;
   /** The CPU time that the nodes have used so far. */
   nodesCpuMs?(): Promise<number>;
 }
@@ -76,6 +78,7 @@ export async function replay(
   producers: readonly ReplayProducer[],
   workload: Workload,
   fullSpeedMs?: number,
+  inFlightBytesMax = IN_FLIGHT_BYTES,
 ): Promise<Replayed> {
   const isPaced = fullSpeedMs === undefined;
   const latenciesMs: number[] = [];
@@ -87,7 +90,7 @@ export async function replay(
     const arrival = arrivalAt(workload, records);
     const earlyMs = isPaced ? arrival.atMs - elapsedMs() : 0;
     if (earlyMs < -BEHIND_MS_MAX && records > 0) break;
-    if (earlyMs > 0 || inFlightBytes >= IN_FLIGHT_BYTES || inFlight >= IN_FLIGHT_RECORDS) {
+    if (earlyMs > 0 || inFlightBytes >= inFlightBytesMax || inFlight >= IN_FLIGHT_RECORDS) {
       await delay(Math.max(1, earlyMs));
       continue;
     }

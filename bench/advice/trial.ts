@@ -54,6 +54,10 @@ export async function runTrial(
   const readEnds = (): Promise<number[]> =>
     Promise.all(Array.from({ length: workload.partitions }, (_, partition) => reader.endOffset(topic, partition)));
   const cpuMs = async (): Promise<number> => (await target.nodesCpuMs?.()) ?? 0;
+  const limits = new Map<Batching, number | undefined>();
+  for (const settings of all) limits.set(settings, await target.inFlightBytes?.(settings));
+  const play = ({ producers, settings }: Contender, trace: Workload, fullSpeedMs?: number): Promise<Replayed> =>
+    replay(producers, trace, fullSpeedMs, limits.get(settings));
   let ends = await readEnds();
   const settle = async ({ records }: Replayed): Promise<void> => {
     const before = sum(ends);
@@ -63,21 +67,22 @@ export async function runTrial(
     await reader.replicated?.(topic, ends);
   };
   try {
-    for (const { settings, producers } of contenders) {
+    for (const contender of contenders) {
+      const { settings, producers } = contender;
       for (let i = 0; i < workload.producers; i += 1) producers.push(await target.producer(settings));
       // The first records open the connections and warm up the JIT.
-      await settle(await replay(producers, firstPart(workload, 1000 * seconds)));
+      await settle(await play(contender, firstPart(workload, 1000 * seconds)));
     }
     for (const contender of turns) {
       const [starts, cpuBeforeMs] = [ends, await cpuMs()];
-      const replayed = await replay(contender.producers, part);
+      const replayed = await play(contender, part);
       contender.rounds.push({ ...replayed, cpuMs: (await cpuMs()) - cpuBeforeMs });
       await settle(replayed);
       if (contender.rounds.length === ROUNDS) contender.stored = await readStored(target, starts, ends);
     }
-    for (const { producers, peakRates } of measuresPeak ? turns : []) {
-      const replayed = await replay(producers, workload, Math.max(PEAK_SHARE * 1000 * seconds, shortestMs));
-      peakRates.push(replayed.records / replayed.seconds);
+    for (const contender of measuresPeak ? turns : []) {
+      const replayed = await play(contender, workload, Math.max(PEAK_SHARE * 1000 * seconds, shortestMs));
+      contender.peakRates.push(replayed.records / replayed.seconds);
       await settle(replayed);
     }
     await Promise.all(ends.map((end, partition) => reader.deleteRecords(topic, end, partition)));

@@ -43,6 +43,7 @@ export function producerOptions(cell: CellSettings, brokers: readonly string[], 
   return {
     brokers,
     acks: cell.acks,
+    ...(cell.idempotence === false && { idempotence: false }),
     compression: cell.compression,
     ...(cell.batch === 'record' ? { batchRecords: 1 } : { batchBytes: cell.batch }),
     ...(cell.lingerMs !== undefined && { lingerMs: cell.lingerMs }),

@@ -176,7 +176,7 @@ export function topicSettings(load: ProducerLoad): SettingsBlock[] {
       title: 'The topic on Kafka, with replication factor 3',
       text: properties({ 'min.insync.replicas': 2, 'flush.messages': 1, 'max.message.bytes': maxBatchBytes }),
       notes: [
-        'Without flush.messages=1, Kafka acknowledges before any fsync, so a power cut of all replicas loses acknowledged records. With it, Kafka fsyncs each partition separately: measure that cost first.',
+        'Without flush.messages=1, Kafka acknowledges before any fsync, so a power cut of all replicas loses acknowledged records. With it, Kafka fsyncs each partition separately: measure that cost first, with "varve bench --kafka host:9092 --flush sync,none".',
       ],
     },
     {

@@ -1,5 +1,5 @@
 /**
- * The benchmarked cluster: three `varve node` processes on the loopback interface, with one single-partition topic
+ * The benchmarked cluster: three or more `varve node` processes on the loopback interface, with one single-partition topic
  * per flush mode. All of its files are in one folder, which the caller removes.
  */
 import { Admin } from '../../src/client/admin/admin.js';
@@ -19,7 +19,6 @@ import { type ServerProcess, untilReady } from '../../harness/server-process.js'
 import { deviceWrittenBytes } from '../../harness/process-cost.js';
 
 export const NODES = 3;
-const MAJORITY = 2;
 /** States of unavailable replicas. Such a replica may still hold records that the others lost. */
 const AWAY: ReadonlySet<string> = new Set(['unreachable', 'unconfigured', 'stopped']);
 const CLUSTER_ID = 'varve-bench';
@@ -47,7 +46,7 @@ export interface TopicShape {
   readonly flush: FlushMode;
   /** The number of partitions. Default: 1. */
   readonly partitions?: number;
-  /** The replication factor. Default: one replica on each node. */
+  /** The replication factor. Default: 3, or every node of a smaller cluster. */
   readonly replicas?: number;
   /** Default: a majority. */
   readonly minInSyncReplicas?: number;
@@ -116,10 +115,15 @@ export class BenchCluster {
   readonly #made = new Set<string>();
   /** The node that leads the topics with one partition on all nodes, once they have been gathered. */
   #home: number | undefined;
+  /** The node that must lead no partition, once the leaders have been gathered. */
+  #far: number | undefined;
+  /** The replication factor of the topics that exist from the start. */
+  readonly #firstReplicas: number;
   /** Set when a node exits unexpectedly. */
   readonly #failure = new Failure();
 
-  private constructor(launched: LaunchedCluster) {
+  private constructor(launched: LaunchedCluster, firstReplicas: number) {
+    this.#firstReplicas = firstReplicas;
     this.#launched = launched;
     this.brokers = launched.brokers;
     this.listeners = launched.listeners;
@@ -137,8 +141,10 @@ export class BenchCluster {
     const topics = declared.flatMap((flush) => ['--topic', `${topicOf(flush)}:flush=${flush}`]);
     // Disable leader balancing, so that leaders stay put during a measurement.
     const flags = ['--balance-after-ms', '0', ...topics, ...(options.flags ?? [])];
-    const machines = Array.from({ length: NODES * nodesPerHost }, () => [emulatedMachine(limits)]);
-    const cluster = new BenchCluster(await launchCluster({ machines, ...options, clusterId: CLUSTER_ID, flags }));
+    const { nodes = NODES } = options;
+    const machines = Array.from({ length: nodes * nodesPerHost }, () => [emulatedMachine(limits)]);
+    const launched = await launchCluster({ machines, ...options, clusterId: CLUSTER_ID, flags });
+    const cluster = new BenchCluster(launched, nodesPerHost === 1 ? launched.nodes.length : NODES);
     for (const flush of created) await cluster.#createOnHosts(flush);
     await cluster.settled();
     return cluster;
@@ -149,9 +155,13 @@ export class BenchCluster {
     await this.#orFail(this.#admin.createTopic(topicOf(flush), { replicas: NODES, flush }));
   }
 
-  /** Moves all three topics' leaders to one node, so that flush modes are compared on one process and its JIT state. */
-  async gatherLeaders(node = 1): Promise<void> {
+  /**
+   * Moves all three topics' leaders to one node, so that flush modes are compared on one process and its JIT state.
+   * @param far a node that leads no partition of later topics either. They must have a replica on every node
+   */
+  async gatherLeaders(node = 1, far?: number): Promise<void> {
     this.#home = node;
+    this.#far = far;
     for (const topic of FLUSH_MODES.map(topicOf)) await this.#leadOn(node, topic, 0);
   }
 
@@ -190,28 +200,29 @@ export class BenchCluster {
    * Waits for a leader after all nodes were down.
    * @returns true if that needed an unclean recovery
    */
-  leads(topic: string): Promise<boolean> {
+  leads(topic: string, partition = 0): Promise<boolean> {
     let wasAllowed = false;
     return this.#until(`a leader of ${topic}`, async () => {
-      const { leader, replicas } = await this.#admin.describePartition(topic, 0);
+      const { leader, replicas } = await this.#admin.describePartition(topic, partition);
       if (leader !== 0) return wasAllowed;
       const forgetful = replicas.filter(({ state }) => state === 'forgetful').length;
-      if (forgetful < MAJORITY || replicas.some(({ state }) => AWAY.has(state)))
+      const hasTrustedMajority = 2 * (replicas.length - forgetful) > replicas.length;
+      if (hasTrustedMajority || replicas.some(({ state }) => AWAY.has(state)))
         throw new Error(
           replicas.map(({ node, state, problem }) => `node ${node} ${state} ${problem}`.trim()).join(', '),
         );
       // A majority may have lost acknowledged data, so recover as an operator would.
       wasAllowed = true;
-      await this.#admin.recoverUnclean(topic, 0, { allow: 'longest-log' });
+      await this.#admin.recoverUnclean(topic, partition, { allow: 'longest-log' });
       return undefined;
     });
   }
 
   /** Resolves once every replica has caught up and counts toward the quorum. */
-  async healthy(topic: string): Promise<void> {
-    await this.leads(topic);
+  async healthy(topic: string, partition = 0): Promise<void> {
+    await this.leads(topic, partition);
     await this.#until(`all replicas of ${topic} to catch up`, async () => {
-      const { replicas } = await this.#admin.describePartition(topic, 0);
+      const { replicas } = await this.#admin.describePartition(topic, partition);
       const isWhole = replicas.every(
         ({ state, behind }) => (state === 'leading' || state === 'following') && behind === 0,
       );
@@ -221,8 +232,8 @@ export class BenchCluster {
 
   /** Fully replicated single-partition topics with default settings exist from the start; others are created on first use. */
   async topicFor(shape: TopicShape): Promise<string> {
-    const { flush, partitions = 1, replicas = NODES, minInSyncReplicas, retentionMs } = shape;
-    const isSingle = partitions === 1 && replicas === NODES;
+    const { flush, partitions = 1, replicas = this.#usualReplicas, minInSyncReplicas, retentionMs } = shape;
+    const isSingle = partitions === 1 && replicas === this.#firstReplicas;
     const suffix = (minInSyncReplicas ? `-min${minInSyncReplicas}` : '') + (retentionMs ? '-retained' : '');
     if (isSingle && suffix === '') return topicOf(flush);
     const topic = `${topicOf(flush)}-${partitions}x${replicas}${suffix}`;
@@ -232,12 +243,30 @@ export class BenchCluster {
         ...(minInSyncReplicas && { minInSyncReplicas }),
         ...(retentionMs && { retentionMs, segmentBytes: RETAINED_SEGMENT_BYTES }),
       };
+      // A node takes replicas only once it has registered, which the last of five may not have done yet.
+      const areUp = async (): Promise<number> =>
+        (await this.#admin.describeCluster()).nodes.filter(({ isUp }) => isUp).length;
+      if (this.nodes.length > NODES)
+        await this.#until('all nodes to join', async () => (await areUp()) === this.nodes.length || undefined);
       await this.#orFail(this.#admin.createTopic(topic, { partitions, replicas, flush, ...settings }));
     }
     const numbers = Array.from({ length: partitions }, (_, partition) => partition);
     await this.#orFail(Promise.all(numbers.map((partition) => this.#admin.waitForLeader(topic, partition))));
     if (isSingle && this.#home !== undefined) await this.#leadOn(this.#home, topic, 0);
+    else if (this.#far !== undefined) {
+      const near = this.nodeIds.filter((id) => id !== this.#far);
+      await Promise.all(numbers.map((partition) => this.#leadOn(near[partition % near.length]!, topic, partition)));
+    }
     return topic;
+  }
+
+  /** The nodes from which a client learns of the others. A far node would only slow its start. */
+  get bootstrap(): readonly string[] {
+    return this.brokers.filter((_, i) => i + 1 !== this.#far);
+  }
+
+  get #usualReplicas(): number {
+    return Math.min(NODES, this.nodes.length);
   }
 
   /** Waits until the topic's partition has a leader that responds, and returns its node id. */
@@ -289,16 +318,16 @@ export class BenchCluster {
     take: (batches: readonly Buffer[]) => void,
     partition = 0,
   ): Promise<void> {
-    await this.#orFail(readBatches({ brokers: this.brokers, topic, partition, from: start }, end, take));
+    await this.#orFail(readBatches({ brokers: this.bootstrap, topic, partition, from: start }, end, take));
   }
 
   /** Consumes each partition from its offset in `starts`, as the records arrive, until `signal` is aborted. */
   follow(topic: string, starts: readonly number[], take: TakeFetched, signal: AbortSignal): Promise<void> {
-    return this.#orFail(follow({ brokers: this.brokers }, topic, starts, take, signal));
+    return this.#orFail(follow({ brokers: this.bootstrap }, topic, starts, take, signal));
   }
 
   /** Resolves when `replicas` nodes have caught up in each partition. */
-  async replicated(topic: string, ends: readonly number[], replicas = this.nodeIds.length): Promise<void> {
+  async replicated(topic: string, ends: readonly number[], replicas = this.#usualReplicas): Promise<void> {
     const what = `${replicas} nodes to hold ${topic} up to its end`;
     await this.#until(what, async () => {
       const nodes = await Promise.all(this.nodeIds.map((id) => this.status(id)));

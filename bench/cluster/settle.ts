@@ -2,6 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { TopicReader } from './cluster.js';
 
+/** The wait ends after this long without a new record. */
 const GIVE_UP_MS = 30_000;
 /** After a failure, this long without a new record means that no more are coming. */
 const QUIET_MS = 300;
@@ -28,9 +29,8 @@ export async function settledEnd(
   partition = 0,
 ): Promise<number> {
   const quietMs = expected.isExact ? QUIET_EXACT_MS : expected.hasUnacknowledged ? QUIET_UNACKNOWLEDGED_MS : QUIET_MS;
-  const since = performance.now();
   let end = -1;
-  let movedAt = since;
+  let movedAt = performance.now();
   for (;;) {
     const now = await cluster.endOffset(topic, partition);
     if (now !== end) movedAt = performance.now();
@@ -38,7 +38,7 @@ export async function settledEnd(
     if (expected.isExact && end >= expected.least) return end;
     const isQuiet = performance.now() - movedAt > quietMs;
     if (isQuiet && (!expected.isExact || expected.hasUnacknowledged)) return end;
-    if (performance.now() - since > GIVE_UP_MS) return end;
+    if (performance.now() - movedAt > GIVE_UP_MS) return end;
     await delay(POLL_MS);
   }
 }

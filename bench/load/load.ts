@@ -72,6 +72,7 @@ class LoadState {
   records = 0;
   errors = 0;
   firstError: Error | undefined;
+  firstAnswerAtMs: number | undefined;
   onIdle: (() => void) | undefined;
   /** `reached` is called once, at the first acknowledgement of a record due after `ms`. */
   mark: { readonly ms: number; readonly reached: (ms: number) => void } | undefined;
@@ -84,6 +85,7 @@ class LoadState {
   }
 
   complete(dueMs: number, error: Error | null): void {
+    this.firstAnswerAtMs ??= performance.now();
     if (error !== null) {
       this.errors += 1;
       this.firstError ??= error;
@@ -296,11 +298,18 @@ export class Load {
     return this.#state.firstError;
   }
 
+  get firstAnswerAtMs(): number | undefined {
+    return this.#state.firstAnswerAtMs;
+  }
+
   /**
    * Resolves when throughput is steady: two consecutive samples of `ms / 2` differ by at most a quarter.
-   * Waits at least `ms`, and gives up after three times `ms`.
+   * Waits at least `ms`, and gives up after three times `ms`. Both count from the first answer, so that a distant cluster's
+   * connections are not set up during the measurement.
    */
   async warmUp(ms: number): Promise<void> {
+    const answerBy = performance.now() + DRAIN_MS;
+    while (this.#state.running && this.firstAnswerAtMs === undefined && performance.now() < answerBy) await delay(1);
     const latest = performance.now() + WARM_UP_TIMES * ms;
     const half = async () => {
       const [since, before] = [performance.now(), this.ledger.acknowledged];

@@ -31,7 +31,7 @@ export function environmentLabel(name: EnvironmentName = 'local'): string {
  * Describes an emulated environment's limits. For `cloud` it also names the AWS instance and volume whose baseline performance they are.
  */
 export function hardwareText(name: EnvironmentName | undefined, limits: Limits): string {
-  return name === 'cloud' ? `like AWS's m7g.large with a gp3 volume (${limitsText(limits)})` : limitsText(limits);
+  return name === 'cloud' ? `like AWS's m7g.large with gp3 in three zones (${limitsText(limits)})` : limitsText(limits);
 }
 
 /** Applies the disk and network limit flags to the emulated environment, or else to the local one. @throws VarveError INVALID_CONFIG */
@@ -52,7 +52,7 @@ export function withLimits(environments: readonly BenchEnvironment[], flags: Lim
 }
 
 /** Parses a delay in milliseconds, which unlike other durations may be fractional. */
-function parseDelay(text: string): number {
+export function parseDelay(text: string): number {
   const microseconds = /^([\d.]+) ?[uµ]s$/.exec(text.trim())?.[1];
   if (microseconds !== undefined) return parseDelay(`${parseNumber(microseconds) / 1000}`);
   const withUnit = Number.isNaN(Number(text.replaceAll('_', ''))) ? text : `${parseNumber(text)}ms`;

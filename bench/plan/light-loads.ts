@@ -2,7 +2,7 @@
 import type { Limits } from '../../harness/emulation/limits.js';
 import { NODES } from '../cluster/cluster.js';
 import { type BenchPlan, type CellSettings, changesOf, durabilitiesOf, referencesOf } from './plan.js';
-import { isRanked, mainEnvironment, mainReference } from './rankings.js';
+import { isRanked, mainEnvironment, mainReference, mainRows } from './rankings.js';
 
 const RECORDS_PER_SECOND = 5000;
 /** The records that a round of a steady load should have, so that 50 lie above its p99. */
@@ -23,16 +23,20 @@ export function lightLoadsOf(plan: BenchPlan): LightLoad[] {
   if (plan.lightLoads !== true || plan.acks.every((acks) => acks === 0)) return [];
   const loads = (load: LightLoad['load'], all: readonly CellSettings[]): LightLoad[] =>
     all.map((settings) => ({ settings, load }));
+  if (plan.mainTableOnly) {
+    const waiting = mainRows(plan).filter(({ acks }) => acks !== 0);
+    return [...loads('one', waiting.toReversed()), ...loads('steady', mainRows(plan))];
+  }
   const inEach = referencesOf(plan).flatMap((reference): LightLoad[] => {
     // With acks=0 a producer waits for nothing, so it has no latency.
     const durabilities = durabilitiesOf(plan, reference).filter(({ acks }) => acks !== 0);
     const steady = plan.oneChange ? [] : [...durabilities, ...changesOf(plan, reference).lingerMs];
     return [...loads('steady', steady), ...loads('one', durabilities.toReversed())];
   });
-  if (!plan.oneChange || plan.mainTableOnly) return inEach;
+  if (!plan.oneChange) return inEach;
   // A short run has steady loads only where its summary is measured. Readers of the JSON rely on the order of the others.
   const onAll = slowFollowerOf(plan)?.settings.filter(({ minInSyncReplicas }) => minInSyncReplicas) ?? [];
-  return [...inEach, ...loads('steady', [...durabilitiesOf(plan, mainReference(plan)), ...onAll])];
+  return [...inEach, ...loads('steady', [...mainRows(plan), ...onAll])];
 }
 
 export function steadyRate(recordBytes: number, maximumRate: number): number {
@@ -40,9 +44,9 @@ export function steadyRate(recordBytes: number, maximumRate: number): number {
   return Math.max(1, Number(rate.toPrecision(1)));
 }
 
-/** The length of a steady load's round. A short run extends it to get enough records, but at most to twice its usual length. */
-export function steadySeconds({ oneChange, seconds }: BenchPlan, ratePerSecond = RECORDS_PER_SECOND): number {
-  return oneChange ? Math.max(seconds, Math.min(2 * seconds, P99_RECORDS / ratePerSecond)) : seconds;
+/** The length of a round whose p99 a short run states. It is extended to get enough records, but at most to twice its usual length. */
+export function tailSeconds({ seconds }: BenchPlan, ratePerSecond = RECORDS_PER_SECOND): number {
+  return Math.max(seconds, Math.min(2 * seconds, P99_RECORDS / ratePerSecond));
 }
 
 /** A short run states the range of its steady loads' rounds. */
@@ -68,7 +72,14 @@ export function slowFollowerOf(plan: BenchPlan): SlowFollowerPlan | undefined {
   // With more partitions, the slow node would lead some.
   const { partitions = 1, replicas = NODES } = mainReference(plan);
   const modes = (['sync', 'none'] as const).filter((flush) => plan.flush.includes(flush));
-  if (partitions !== 1 || replicas !== NODES || !plan.acks.includes('all') || modes.length === 0) return undefined;
+  if (
+    partitions !== 1 ||
+    replicas !== NODES ||
+    plan.nodes !== undefined ||
+    !plan.acks.includes('all') ||
+    modes.length === 0
+  )
+    return undefined;
   const settings = modes.flatMap((flush) => {
     const byMajority = { ...mainReference(plan), flush };
     return [byMajority, { ...byMajority, minInSyncReplicas: NODES }];

@@ -10,6 +10,7 @@ import { quoted } from '../../src/input/terminal-text.js';
 import {
   named,
   parseAcks,
+  parseBoolean,
   parseChoice,
   parseDuration,
   parseInteger,
@@ -30,16 +31,26 @@ import {
   type RecordTemplates,
   wholeEventTemplates,
 } from '../payload/record-source.js';
-import { type BatchSetting, type BenchPlan, MAIN_TABLE, PRESETS, type PresetName, type SurvivalScope } from './plan.js';
-import { LIMIT_FLAGS, LOCAL, namedEnvironment, type RemoteKind, withLimits } from './environments.js';
+import {
+  type BatchSetting,
+  type BenchPlan,
+  KAFKA_BUFFER_BYTES,
+  MAIN_TABLE,
+  PRESETS,
+  type PresetName,
+  type SurvivalScope,
+} from './plan.js';
+import { LIMIT_FLAGS, LOCAL, namedEnvironment, parseDelay, type RemoteKind, withLimits } from './environments.js';
 import { FAULT_NAMES } from './fault.js';
-import { variantsOf } from './variants.js';
+import { flagName, QUESTION_FLAGS, questionOf } from './question.js';
+import { type Variant, variantsOf } from './variants.js';
 
 export const VALUE_FLAGS = [
   ...(['preset', 'acks', 'flush', 'batch', 'compression', 'size', 'rounds', 'seconds', 'warmup'] as const),
   ...(['producers', 'processes', 'partitions', 'replicas', 'linger', 'window', 'rate', 'arrivals'] as const),
   ...(['payload', 'compressible', 'seed', 'survival', 'faults', 'strikes', 'environment', 'keys', 'p99'] as const),
   ...LIMIT_FLAGS,
+  ...QUESTION_FLAGS,
 ];
 export const SWITCHES = ['simulatePowerCut', 'kill', 'curves'] as const;
 
@@ -53,9 +64,8 @@ const FLUSH_MODES: readonly FlushMode[] = ['sync', 'async', 'none'];
 const MAX_WINDOW = 100_000;
 const WINDOW_BYTES = 2 * 1024 * 1024;
 const MAX_PARTITIONS = 1000;
+const MAX_LOCAL_REPLICAS = 5;
 const MAX_REMOTE_REPLICAS = 9;
-/** The default `buffer.memory` of Kafka's Java client, which its own load tool keeps full. */
-const KAFKA_BUFFER_BYTES = 32 * 1024 * 1024;
 const MAX_PROCESSES = 64;
 const MAX_STRIKES = 100;
 const MAX_LINGER_MS = 1000;
@@ -63,25 +73,20 @@ const MAX_BATCH_BYTES = 1024 * 1024;
 /** The limit on record bytes in flight. The process holds two copies of each such record. */
 const MAX_IN_FLIGHT_BYTES = 512 * 1024 * 1024;
 
-/** @throws VarveError INVALID_CONFIG */
-export function planFrom(flags: BenchFlags, remote?: RemoteKind): BenchPlan {
-  const isMainTable = remote === undefined && asksForMainTable(flags);
-  const presetName = flags.preset ?? (remote === undefined && !isMainTable ? 'default' : 'start');
+/** @param isScenario whether the flags come from a scenario file @throws VarveError INVALID_CONFIG */
+export function planFrom(flags: BenchFlags, remote?: RemoteKind, isScenario = false): BenchPlan {
+  const question = questionOf(flags, remote, isScenario);
+  const presetName = flags.preset ?? (remote === undefined && !question ? 'default' : 'start');
   const preset = named('--preset', () => parseChoice(presetName, Object.keys(PRESETS) as PresetName[]));
-  const { about: _, extraRounds, firstLoadSeconds, oneChange, ...base } = isMainTable ? MAIN_TABLE : PRESETS[preset];
+  const { about: _, extraRounds, firstLoadSeconds, oneChange, ...base } = question ? MAIN_TABLE : PRESETS[preset];
   if (flags.rounds !== undefined && flags.repeats !== undefined) {
     throw invalid('--rounds and --repeats are synonyms: give only one');
   }
   const rounds = flags.rounds ?? flags.repeats;
   const producers = numbersOf('--producers', flags.producers, 1, MAX_PRODUCERS);
-  const variants = variantsOf({
-    partitions: numbersOf('--partitions', flags.partitions, 1, MAX_PARTITIONS),
-    replicas: numbersOf('--replicas', flags.replicas, 1, remote === undefined ? NODES : MAX_REMOTE_REPLICAS),
-    producers: producers === undefined || producers.length === 1 ? undefined : producers,
-    lingerMs: listOf('--linger', flags.linger, (text) =>
-      named('--linger', () => parseDuration(text, 'ms', [0, MAX_LINGER_MS])),
-    ),
-  });
+  // In a preset, a single number of producers belongs to the plan, and the main table has one.
+  const variants = variantsFrom(flags, remote, question || producers?.length !== 1 ? producers : undefined);
+  const nodes = Math.max(NODES, ...(variants ?? []).map(({ replicas = NODES }) => replicas));
   const events = flags.size === undefined && flags.compressible === undefined ? eventSizesOf(flags.payload) : undefined;
   const recordBytes = listOf('--size', flags.size, recordBytesOf) ?? (events ? [events.recordBytes] : base.recordBytes);
   const largest = Math.max(...recordBytes, events?.maxRecordBytes ?? 0);
@@ -92,7 +97,8 @@ export function planFrom(flags: BenchFlags, remote?: RemoteKind): BenchPlan {
   // A preset's window is too small for Kafka's producer, whose five in-flight batches hold far more records if they are compressed.
   const kafkaWindow = remote === 'kafka' ? Math.min(MAX_WINDOW, windowWithin(KAFKA_BUFFER_BYTES)) : 0;
   const window = Math.min(Math.max(ownWindow, kafkaWindow), windowWithin(MAX_IN_FLIGHT_BYTES));
-  const lightLoads = flags.curves !== false && flags.rate === undefined && base.lightLoads === true;
+  const lightLoads =
+    question !== undefined || (flags.curves !== false && flags.rate === undefined && base.lightLoads === true);
   // Flags that name settings only narrow a short (`oneChange`) run, which compares batch sizes and codecs in its rankings. Without light
   // loads it has no rankings, so --batch or --compression then makes it measure the matrix of settings instead.
   const isOneChange = oneChange && (lightLoads || (flags.batch ?? flags.compression) === undefined);
@@ -104,7 +110,9 @@ export function planFrom(flags: BenchFlags, remote?: RemoteKind): BenchPlan {
     ...(flags.warmup === undefined && firstLoadSeconds !== undefined && { firstLoadSeconds }),
     preset,
     ...(isOneChange && { oneChange }),
-    ...environmentsOf(flags, base),
+    ...(question && flags.batch !== undefined && { hasBatchRows: true }),
+    ...(remote === undefined && nodes > NODES && { nodes }),
+    ...environmentsOf(flags, question ? { environments: [namedEnvironment(question.environment)] } : base),
     lightLoads,
     acks: listOf('--acks', flags.acks, (text) => named('--acks', () => parseAcks(text))) ?? base.acks,
     flush: choicesOf('--flush', flags.flush, FLUSH_MODES) ?? base.flush,
@@ -136,33 +144,47 @@ export function planFrom(flags: BenchFlags, remote?: RemoteKind): BenchPlan {
       `--producers × --window × the largest record is ${Math.round(inFlightBytes / 2 ** 20)} MiB in flight; at most ${MAX_IN_FLIGHT_BYTES / 2 ** 20} MiB are allowed`,
     );
   }
+  if (variants?.every(({ idempotence }) => idempotence === undefined) === false && !plan.acks.includes('all'))
+    throw invalid('--idempotence: only acks=all can be idempotent, so add it to --acks');
+  const asksForAdvice = !question || (flags.p99 ?? flags.keys) !== undefined;
   return {
     ...(remote === undefined ? plan : remotePlan(plan, flags, remote)),
-    ...(!isMainTable && workloadFrom(flags, plan)),
+    ...(asksForAdvice && workloadFrom(flags, plan)),
     ...(plan.sustainedSeconds !== undefined && sustainedTimes(flags, plan)),
   };
 }
 
-/** Whether to run only the table of acks and flush (`MAIN_TABLE`): --acks or --flush is given, and no flag needs more than that table. */
-function asksForMainTable(flags: BenchFlags): boolean {
-  const ofLongRuns = [
-    'preset',
-    'rounds',
-    'repeats',
-    'rate',
-    'survival',
-    'producers',
-    'processes',
-    'p99',
-    'keys',
-  ] as const;
-  const lists = ['batch', 'compression', 'size', 'partitions', 'replicas', 'linger', 'environment'] as const;
-  return (
-    (flags.acks ?? flags.flush) !== undefined &&
-    flags.curves !== false &&
-    ofLongRuns.every((name) => flags[name] === undefined) &&
-    lists.every((name) => !flags[name]?.includes(','))
+/** The combinations of the optional settings, without those that cannot exist. */
+function variantsFrom(
+  flags: BenchFlags,
+  remote: RemoteKind | undefined,
+  producers: readonly number[] | undefined,
+): Variant[] | undefined {
+  const mostReplicas = remote === undefined ? MAX_LOCAL_REPLICAS : MAX_REMOTE_REPLICAS;
+  const replicas = numbersOf('--replicas', flags.replicas, 1, mostReplicas);
+  const farReplicaMs = listOf('--far-replica', flags.farReplica, (text) =>
+    named('--far-replica', () => parseDelay(text)),
   );
+  // Only then is the far node certain to hold a replica of every partition.
+  if (farReplicaMs !== undefined && replicas !== undefined && (replicas.length > 1 || replicas[0]! < NODES))
+    throw invalid(`--far-replica: needs a single value of --replicas, from ${NODES} to ${MAX_LOCAL_REPLICAS}`);
+  if (farReplicaMs !== undefined && remote === undefined && optionalAddon() === null)
+    throw invalid('--far-replica: emulation needs the native addon, which runs on Linux');
+  const variants = variantsOf({
+    partitions: numbersOf('--partitions', flags.partitions, 1, MAX_PARTITIONS),
+    replicas,
+    producers,
+    lingerMs: listOf('--linger', flags.linger, (text) =>
+      named('--linger', () => parseDuration(text, 'ms', [0, MAX_LINGER_MS])),
+    ),
+    farReplicaMs,
+    minInSyncReplicas: numbersOf('--min-insync', flags.minInsync, 1, Math.max(...(replicas ?? [NODES]))),
+    idempotence: listOf('--idempotence', flags.idempotence, (text) => named('--idempotence', () => parseBoolean(text))),
+  });
+  const possible = variants?.filter(({ minInSyncReplicas = 1, replicas = NODES }) => minInSyncReplicas <= replicas);
+  const unused = replicas?.find((count) => !possible?.some((one) => one.replicas === count));
+  if (unused !== undefined) throw invalid(`--min-insync: every value is more than the ${unused} of --replicas`);
+  return possible;
 }
 
 /** In a sustained run, --seconds is the time at each rate. The round before, which only finds the peak rates, stays short. */
@@ -213,17 +235,26 @@ function environmentsOf(flags: BenchFlags, preset: Pick<BenchPlan, 'environments
 }
 
 function remotePlan(plan: BenchPlan, flags: BenchFlags, name: RemoteKind): BenchPlan {
-  const localOnly = ['environment', ...LIMIT_FLAGS, 'faults', 'strikes', 'simulatePowerCut', 'processes'] as const;
+  const localOnly = [
+    'environment',
+    ...LIMIT_FLAGS,
+    'faults',
+    'strikes',
+    'simulatePowerCut',
+    'processes',
+    'farReplica',
+  ] as const;
   const refused = [
     ...localOnly.filter((flag) => flags[flag] !== undefined),
     ...(flags.survival !== undefined && plan.survival !== 'none' ? ['survival'] : []),
-    ...(flags.flush !== undefined && name === 'kafka' ? ['flush'] : []),
-  ].map((flag) => `--${flag.replace(/[A-Z]/g, '-$&').toLowerCase()}`);
+  ].map(flagName);
   if (refused.length > 0)
     throw invalid(`${refused.join(', ')}: only for the benchmark's own nodes, not with --${name}`);
   const { budgetSeconds: _, ...unhurried } = plan;
-  // Kafka's protocol has no flush setting: the benchmark requests no fsync, and the cluster's default applies.
-  const flush = name === 'kafka' ? (['none'] as const) : plan.flush;
+  // A Kafka topic keeps the cluster's default, unless an fsync is asked for.
+  const flush = name === 'kafka' && flags.flush === undefined ? (['none'] as const) : plan.flush;
+  if (name === 'kafka' && flush.some((mode) => mode === 'async'))
+    throw invalid("--flush: with --kafka, give sync (flush.messages=1) or none (the cluster's default)");
   return { ...unhurried, flush, environments: [{ name }], survival: 'none', faults: [] };
 }
 

@@ -19,7 +19,7 @@ import {
   type RemoteKind,
 } from './environments.js';
 import { type Fault, FAULT_NAMES } from './fault.js';
-import { type Variant, variantText } from './variants.js';
+import { combinationsOf, type Variant, variantText } from './variants.js';
 import type { WorkloadPlan } from './workload-plan.js';
 
 /** The batch size in bytes, or 'record' for one record per batch. */
@@ -47,8 +47,12 @@ export interface MatrixSettings {
   readonly environments?: readonly BenchEnvironment[];
   /** Measures only the acks and flush settings of `durabilitiesOf`, at one batch size and codec. */
   readonly oneChange?: boolean;
-  /** Limits a run with `oneChange` to the main table, which compares acks and flush settings. It then has every combination of the two. */
+  /** Makes a run with `oneChange` a question: it measures only the main table, whose rows are all combinations of the listed values. */
   readonly mainTableOnly?: boolean;
+  /** Whether the question names batch sizes, so that they belong to its rows. Otherwise each throughput column has its own. */
+  readonly hasBatchRows?: boolean;
+  /** The number of nodes. Default: 3. */
+  readonly nodes?: number;
 }
 
 export interface BenchPlan extends MatrixSettings, Omit<RecordsPlan, 'batch'> {
@@ -84,6 +88,8 @@ export interface BenchPlan extends MatrixSettings, Omit<RecordsPlan, 'batch'> {
   readonly curves?: boolean;
   /** Makes the curves a sustained load: every acks and flush setting gets one, with points of this length, and with retention running. */
   readonly sustainedSeconds?: number;
+  /** Counts a record only once it is replicated, whatever the setting, so that the rows of a table are counted alike. */
+  readonly countsReplicated?: boolean;
   /** Whether a consumer reads the records as they arrive. */
   readonly consumer?: boolean;
   /** Leaves the deletion of records to the topic's retention, with this time. It needs `consumer`, which verifies them before. */
@@ -138,15 +144,15 @@ export const PRESETS: Readonly<Record<PresetName, Omit<BenchPlan, 'preset'> & { 
     producers: 4,
     window: 1024,
     warmUpSeconds: 0.15,
-    firstLoadSeconds: 4,
+    firstLoadSeconds: 3,
     faults: ['kill-leader', 'power-all', 'cut-off'],
     strikes: 1,
     // A loop device keeps unsynced direct writes across a power cut, which can hide the losses of flush=async.
     simulatePowerCut: true,
     curves: false,
-    // Beyond this, a run leaves out what it can do without, so as to end within five minutes. It still injects all its faults.
-    budgetSeconds: 285,
-    about: 'speed and loss by setting, and advice for a workload, in 5 minutes',
+    // Beyond this, a run leaves out what it can do without, so as to end within four minutes. It still injects all its faults.
+    budgetSeconds: 225,
+    about: 'speed and loss by setting, and advice for a workload, in 4 minutes',
   },
   quick: {
     ...BASE,
@@ -203,7 +209,10 @@ export const PRESETS: Readonly<Record<PresetName, Omit<BenchPlan, 'preset'> & { 
 /** The default `batch.size` of Kafka's Java client. */
 export const SMALL_BATCH_BYTES = 16 * 1024;
 
-/** The plan for --acks or --flush without a preset: only the main table of the preset `start`, for the values that those flags name. */
+/** The default `buffer.memory` of Kafka's Java client, which its own load tool keeps full. */
+export const KAFKA_BUFFER_BYTES = 32 * 1024 * 1024;
+
+/** The plan for a question (question.ts): only the main table of the preset `start`, for the values that the flags list. */
 export const MAIN_TABLE: (typeof PRESETS)[PresetName] = {
   ...PRESETS.start,
   mainTableOnly: true,
@@ -213,21 +222,37 @@ export const MAIN_TABLE: (typeof PRESETS)[PresetName] = {
   compression: ['none'],
   environments: [namedEnvironment('cloud')],
   faults: ['power-all', 'cut-off'],
-  budgetSeconds: 55,
+  budgetSeconds: 75,
 };
 
-/**
- * The records in flight per producer. It is capped for unbatched records with acks=all: an idempotent producer sends only five batches per
- * partition at a time, so a larger window would only take long to drain. Kafka's producer does so with any acks.
- */
-export function windowOf({ window }: BenchPlan, { acks, batch, environment, partitions = 1 }: CellSettings): number {
-  return (acks === 'all' || environment === 'kafka') && batch === 'record'
-    ? Math.min(window, BASE.window * partitions)
-    : window;
+/** The batches of a partition that an idempotent producer has in flight, and the requests that Kafka's producer has to a broker. */
+export const BATCHES_IN_FLIGHT = 5;
+/** Kafka's producer counts a batch's compressed bytes. Its window leaves room for this compression ratio. */
+const COMPRESSION_RATIO_MAX = 12;
+/** A window of this many times the batches in flight always has full batches waiting, as the buffer of Kafka's own load tool has. */
+const KAFKA_WINDOW_FACTOR = 3;
+
+/** The records in flight per producer. More than the producer can send would add no throughput, and only take long to drain. */
+export function windowOf({ window }: BenchPlan, cell: CellSettings): number {
+  const { acks, batch, environment, client, compression, partitions = 1 } = cell;
+  const isKafka = environment === 'kafka' || client === 'java';
+  if (batch === 'record') return acks === 'all' || isKafka ? Math.min(window, BASE.window * partitions) : window;
+  if (!isKafka) return window;
+  const ratio = compression === 'none' ? 1 : COMPRESSION_RATIO_MAX;
+  return Math.min(window, KAFKA_WINDOW_FACTOR * ratio * recordsInFullBatches(cell));
+}
+
+/** About the records that `BATCHES_IN_FLIGHT` uncompressed batches of each partition hold. */
+export function recordsInFullBatches({ batch, recordBytes, partitions = 1 }: CellSettings): number {
+  // A batch's header, and that of each record, take a little of its size.
+  const perBatch = batch === 'record' ? 1 : Math.max(1, Math.floor((batch - 61) / (recordBytes + 16)));
+  return BATCHES_IN_FLIGHT * partitions * perBatch;
 }
 
 /** Whether the cells' rates are printed. A short run's single round at full speed verifies records and counts costs, but its rates are noise. */
-export function showsCellRates({ oneChange, lightLoads, rounds, variants = [], recordBytes }: BenchPlan): boolean {
+export function showsCellRates(plan: BenchPlan): boolean {
+  const { oneChange, lightLoads, rounds, variants = [], recordBytes, mainTableOnly } = plan;
+  if (mainTableOnly) return false;
   return !(oneChange && lightLoads) || rounds > 1 || variants.length > 1 || recordBytes.length > 1;
 }
 
@@ -287,15 +312,11 @@ export function changesOf(matrix: MatrixSettings, reference: CellSettings): Reco
 
 /**
  * The acks and flush settings that a report compares, safest first: the reference, each change of one of the two, and acks=1 without
- * fsync, which is what acks=1 means on Kafka.
+ * fsync, which is what acks=1 means on Kafka. For a question, they are its rows in the reference's environment.
  */
 export function durabilitiesOf(matrix: MatrixSettings, reference: CellSettings): CellSettings[] {
-  if (matrix.mainTableOnly) {
-    const modes = (['sync', 'async', 'none'] as const).filter((flush) => matrix.flush.includes(flush));
-    return (['all', 1, 0] as const)
-      .filter((acks) => matrix.acks.includes(acks))
-      .flatMap((acks) => modes.map((flush) => ({ ...reference, acks, flush })));
-  }
+  if (matrix.mainTableOnly)
+    return questionRows(matrix).filter(({ environment }) => environment === reference.environment);
   const { flush, acks } = changesOf(matrix, reference);
   const unflushed = flush.filter((one) => one.flush === 'none');
   const leaderOnly = acks.some((one) => one.acks === 1) ? [reference, ...unflushed] : [];
@@ -307,6 +328,27 @@ export function durabilitiesOf(matrix: MatrixSettings, reference: CellSettings):
   ];
 }
 
+/** Every combination of a question's values: acks and flush with the safest first, and the others in the order of their lists. */
+function questionRows(matrix: MatrixSettings): CellSettings[] {
+  const { variants = [{}], hasBatchRows } = matrix;
+  const lists = {
+    acks: (['all', 1, 0] as const).filter((acks) => matrix.acks.includes(acks)),
+    flush: (['sync', 'async', 'none'] as const).filter((flush) => matrix.flush.includes(flush)),
+    batch: hasBatchRows ? matrix.batch : [gridOf(matrix).batch],
+    compression: matrix.compression,
+    recordBytes: matrix.recordBytes,
+  };
+  const rows = combinationsOf<CellSettings>(lists).flatMap((row) =>
+    variants.map((variant) => ({
+      ...row,
+      ...variant,
+      ...(variant.idempotence && { idempotence: row.acks === 'all' }),
+    })),
+  );
+  // Only acks=all can be idempotent, so "on" and "off" are one row for other acks values.
+  return inEnvironments(matrix, [...new Map(rows.map((row) => [cellName(row), row])).values()]);
+}
+
 function inEnvironments({ environments = [LOCAL] }: MatrixSettings, cells: CellSettings[]): CellSettings[] {
   return environments.flatMap(({ name }) =>
     name === 'local' ? cells : cells.map((cell) => ({ ...cell, environment: name })),
@@ -314,6 +356,10 @@ function inEnvironments({ environments = [LOCAL] }: MatrixSettings, cells: CellS
 }
 
 export function cellsOf(matrix: MatrixSettings): CellSettings[] {
+  // Readers of the JSON find a question's cells in the order of its flags.
+  const place = ({ acks, flush }: CellSettings): number =>
+    matrix.flush.indexOf(flush) * matrix.acks.length + matrix.acks.indexOf(acks);
+  if (matrix.mainTableOnly) return questionRows(matrix).sort((a, b) => place(a) - place(b));
   const reference = referenceOf(matrix);
   const isOneChange = ({ acks, flush, batch, compression }: CellSettings): boolean =>
     batch === reference.batch &&
@@ -375,12 +421,20 @@ export function roundSteps(matrix: MatrixSettings): PlanStep[] {
 /** A cell's name in tables and messages, such as `acks=all sync 256k lz4 1k`. */
 export function cellName(cell: CellSettings): string {
   const where = cell.environment === undefined ? '' : `${environmentLabel(cell.environment)} `;
-  return `${where}acks=${cell.acks} ${cell.environment === 'kafka' ? '' : `${cell.flush} `}${batchName(cell.batch)} ${cell.compression} ${sizeName(cell.recordBytes)}${variantText(cell)}`;
+  return `${where}acks=${cell.acks} ${hasDefaultFlush(cell) ? '' : `${cell.flush} `}${batchName(cell.batch)} ${cell.compression} ${sizeName(cell.recordBytes)}${variantText(cell)}`;
 }
 
-/** Kafka's protocol has no flush setting. */
-export function durabilityName({ acks, flush, environment }: CellSettings): string {
-  return environment === 'kafka' ? `acks=${acks}` : `acks=${acks}, flush=${flush}`;
+export function durabilityName(cell: CellSettings): string {
+  return hasDefaultFlush(cell) ? `acks=${cell.acks}` : `acks=${cell.acks}, flush=${cell.flush}`;
+}
+
+/** In Kafka's protocol, a topic can ask for an fsync (`flush.messages=1`). With flush=none it does not ask, and the cluster decides. */
+export function hasDefaultFlush({ flush, environment }: CellSettings): boolean {
+  return environment === 'kafka' && flush === 'none';
+}
+
+export function isIdempotent({ acks, idempotence = true }: CellSettings): boolean {
+  return acks === 'all' && idempotence;
 }
 
 /** The label of a table row: the batch size, and any other settings in which the cell differs. */

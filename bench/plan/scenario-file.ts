@@ -48,7 +48,7 @@ export function parseScenario(text: string, path: string, remote?: RemoteKind): 
       name,
       named(`--${name}`, () => parseBoolean(flags[name]!)),
     ]);
-    return planFrom({ ...flags, ...Object.fromEntries(switches) } as BenchFlags, remote);
+    return planFrom({ ...flags, ...Object.fromEntries(switches) } as BenchFlags, remote, true);
   } catch (cause) {
     // Error messages begin with the name of the flag that they are about.
     const message = (cause as Error).message.replace(/(?<=^--[a-z-]+)-([a-z])/g, (_, letter) => letter.toUpperCase());

@@ -3,7 +3,8 @@
  * that is out of time drops the least informative.
  */
 import { type Fault, faultKind } from './fault.js';
-import { type BenchPlan, type CellSettings, cellsOf, gridOf } from './plan.js';
+import { outlivesOneNode } from './guarantee.js';
+import { type BenchPlan, type CellSettings, cellName, cellsOf, gridOf } from './plan.js';
 
 /** The load during a fault. Each is the same for every setting, so that losses can be compared. 'moderate' compares batching. */
 export type StrikeRate = 'low' | 'moderate' | 'high';
@@ -11,7 +12,7 @@ export type StrikeRate = 'low' | 'moderate' | 'high';
 export interface Strike {
   readonly fault: Fault;
   readonly rate: StrikeRate;
-  /** The settings that run side by side during the fault; they have the same flush mode. */
+  /** The settings that run side by side during the fault; they share a topic. */
   readonly cells: readonly CellSettings[];
   /** Whether the fault test runs even when the time budget is spent. */
   readonly isRequired: boolean;
@@ -66,8 +67,10 @@ export function sustainableRate(
 }
 
 /** Whether the fault is expected to lose records under this setting, unless it happens right after an fsync. */
-export function exposes(fault: Fault, { acks, flush }: CellSettings): boolean {
-  return fault === 'power-all' ? flush !== 'sync' : fault === 'cut-off' && acks !== 'all';
+export function exposes(fault: Fault, cell: CellSettings): boolean {
+  if (fault === 'power-all') return cell.flush !== 'sync';
+  // Without a majority, nobody replaces an isolated leader, and it returns with its log.
+  return fault === 'cut-off' && cell.acks !== 'all' && outlivesOneNode(cell);
 }
 
 export function strikesOf(plan: BenchPlan): Strike[] {
@@ -78,7 +81,7 @@ export function strikesOf(plan: BenchPlan): Strike[] {
   const ranked: { readonly rank: number; readonly strike: Strike }[] = [];
   for (const fault of faults) {
     // A short run compares the flush modes under the harshest fault of the leader only.
-    const isOnce = plan.oneChange && faultKind(fault).nodes === 'leader' && fault !== 'cut-off';
+    const isOnce = plan.oneChange && !plan.mainTableOnly && faultKind(fault).nodes === 'leader' && fault !== 'cut-off';
     for (const cells of isOnce ? groups.slice(0, 1) : groups) {
       for (let pass = 0; pass < strikes; pass += 1) {
         const showsLoss = fault === 'power-all' || (fault === 'cut-off' && cells === groups[0]);
@@ -110,14 +113,29 @@ export function firstStrikes(strikes: readonly Strike[]): Strike[] {
  */
 function groupsOf(plan: BenchPlan): CellSettings[][] {
   const groups = new Map<string, CellSettings[]>();
-  const { variants: _, environments: __, oneChange: ___, ...base } = plan;
-  const { batch, compression } = gridOf(plan);
-  const one = { batch: [batch], compression: [compression], recordBytes: [Math.max(...plan.recordBytes)] };
-  for (const cell of cellsOf(plan.survival === 'every' ? base : { ...base, ...one })) {
-    const key = JSON.stringify({ ...cell, acks: undefined });
+  for (const cell of plan.mainTableOnly ? struckRows(plan) : struckCells(plan)) {
+    const key = JSON.stringify({ ...cell, acks: undefined, idempotence: undefined });
     groups.set(key, [...(groups.get(key) ?? []), cell]);
   }
   return [...groups.values()];
+}
+
+/** A question's rows. Faults are injected without emulation, so a row with a far replica gets none. */
+function struckRows(plan: BenchPlan): CellSettings[] {
+  const rows = cellsOf(plan).flatMap(({ environment: _, ...row }) => (row.farReplicaMs ? [] : [row]));
+  return [...new Map(rows.map((row) => [cellName(row), row])).values()];
+}
+
+/** A preset's cells, on one partition with the replication factor of its main table. */
+function struckCells(plan: BenchPlan): CellSettings[] {
+  const { variants, environments: _, oneChange: __, ...base } = plan;
+  const { batch, compression } = gridOf(plan);
+  const one = { batch: [batch], compression: [compression], recordBytes: [Math.max(...plan.recordBytes)] };
+  const replicas = variants?.[0]?.replicas;
+  return cellsOf(plan.survival === 'every' ? base : { ...base, ...one }).map((cell) => ({
+    ...cell,
+    ...(replicas !== undefined && { replicas }),
+  }));
 }
 
 /** The faults that show how batching affects loss: of the leader under acks=1, and of the power under the plan's weakest flush mode. */

@@ -8,6 +8,7 @@ import {
   DescribeConfigs,
 } from '../../src/brokers/kafka/protocol/apis/admin.js';
 import { Fetch, ListOffsets } from '../../src/brokers/kafka/protocol/apis/data.js';
+import { InitProducerId } from '../../src/brokers/kafka/protocol/apis/transactions.js';
 import { Errors } from '../../src/brokers/kafka/protocol/errors.js';
 import { VarveError } from '../../src/errors/errors.js';
 import type { HostAndPort } from '../../src/input/address.js';
@@ -16,7 +17,7 @@ import { EARLIEST, KafkaCluster, LATEST, TOPIC_RESOURCE, wholeBatches } from '..
 import { lastOffsetAt } from '../../src/record/record-batch.js';
 import { RETAINED_SEGMENT_BYTES, type TakeFetched } from '../cluster/cluster.js';
 import { say } from '../machine/workspace.js';
-import type { CellSettings } from '../plan/plan.js';
+import { type CellSettings, isIdempotent } from '../plan/plan.js';
 import { type ClusterLayout, LAYOUT_CONFIGS, type TopicLayout } from './cluster-layout.js';
 import {
   checked,
@@ -26,9 +27,10 @@ import {
   TIMEOUT_MS,
 } from '../../src/kafka-client/kafka-connection.js';
 import { CompressionEstimate } from './compression-estimate.js';
-import { KafkaProducer } from './kafka-producer.js';
+import { KafkaProducer, type ProducerIdentity } from './kafka-producer.js';
 import { RETENTION_MS, type RemoteClient, type RemoteShape, type RemoteTopic } from './remote-cluster.js';
 
+const IDEMPOTENT_ONLY = { transactionalId: null, transactionTimeoutMs: TIMEOUT_MS };
 const FETCH_BYTES = 4 * 2 ** 20;
 /** How often a consumer looks for the leaders again without having received anything, and how long it waits before. */
 const FOLLOW_RETRIES = { count: 20, ms: 500 };
@@ -49,12 +51,15 @@ export class KafkaClient extends KafkaCluster implements RemoteClient {
     return client;
   }
 
-  async createTopic(name: string, { partitions, replicas, retentionMs }: RemoteShape): Promise<void> {
+  async createTopic(name: string, shape: RemoteShape): Promise<void> {
+    const { partitions, replicas, flush, minInSyncReplicas, retentionMs } = shape;
     // A cluster's default may be compaction, which refuses records without a key.
     const configs = [
       { name: 'cleanup.policy', value: 'delete' },
       { name: 'retention.ms', value: `${retentionMs ?? RETENTION_MS}` },
       ...(retentionMs ? [{ name: 'segment.bytes', value: `${RETAINED_SEGMENT_BYTES}` }] : []),
+      ...(flush === 'sync' ? [{ name: 'flush.messages', value: '1' }] : []),
+      ...(minInSyncReplicas ? [{ name: 'min.insync.replicas', value: `${minInSyncReplicas}` }] : []),
     ];
     const topics = [{ name, numPartitions: partitions, replicationFactor: replicas, configs }];
     const response = await (await this.#controller()).request(CreateTopics, 3, { topics, timeoutMs: TIMEOUT_MS });
@@ -70,13 +75,20 @@ export class KafkaClient extends KafkaCluster implements RemoteClient {
   }
 
   async producer(cell: CellSettings, topic: string): Promise<KafkaProducer> {
-    const leaders = await this.#leadersOf(topic);
-    const connections = new Map<HostAndPort, KafkaConnection>();
-    for (const leader of new Set(leaders)) connections.set(leader, await KafkaConnection.open(leader, this.security));
+    // The producer never retries, so it must not start with leaders that have moved since an earlier measurement.
+    this.#leaders.delete(topic);
+    const [leaders, configs, identity] = await Promise.all([
+      this.#leadersOf(topic),
+      this.#configs(topic),
+      isIdempotent(cell) ? this.#producerId() : undefined,
+    ]);
+    const open = async (leader: HostAndPort) =>
+      [leader, await KafkaConnection.open(leader, this.security, this.closed)] as const;
+    const connections = new Map(await Promise.all([...new Set(leaders)].map(open)));
     const throttled = (ms: number): void =>
       this.#distort('quota', `The cluster throttled the producers (by ${ms} ms): raise this user's quota.`);
     for (const connection of connections.values()) connection.onThrottle = throttled;
-    const codec = (await this.#configs(topic))['compression.type'] ?? 'producer';
+    const codec = configs['compression.type'] ?? 'producer';
     if (codec !== 'producer')
       this.#distort(
         'codec',
@@ -89,7 +101,26 @@ export class KafkaClient extends KafkaCluster implements RemoteClient {
       topic,
       leaders.map((leader) => connections.get(leader)!),
       this.#estimates.get(key)!,
+      identity,
     );
+  }
+
+  /** Before Kafka 2.8, idempotence needs a right of its own, and some other systems lack it. */
+  async allowsIdempotence(): Promise<boolean> {
+    const broker = await this.anyBroker();
+    if (!broker.apiKeys.includes(InitProducerId.key)) return false;
+    const { errorCode } = await broker.request(InitProducerId, 1, IDEMPOTENT_ONLY);
+    return errorCode === 0 || errorName(errorCode).startsWith('COORDINATOR_');
+  }
+
+  /** A new broker has no ids to give out at first. */
+  #producerId(): Promise<ProducerIdentity> {
+    const ask = async (): Promise<ProducerIdentity> => {
+      const response = await (await this.anyBroker()).request(InitProducerId, 1, IDEMPOTENT_ONLY);
+      const { producerId, producerEpoch } = checked('get a producer id', response);
+      return { producerId, producerEpoch };
+    };
+    return untilReady('a producer id', [], ask, TIMEOUT_MS);
   }
 
   async describeTopic(name: string): Promise<RemoteTopic> {

@@ -1,26 +1,31 @@
 /**
  * A producer that batches as Kafka's Java client does: a request has one batch of each partition, five requests are in flight to each
- * broker, and batches keep filling meanwhile, up to a size after compression. It is not idempotent and never retries, so every error shows
- * in the result.
+ * broker, and batches keep filling meanwhile, up to a size after compression. It never retries, so every error shows in the result.
+ * Idempotence adds a producer id and sequence numbers, and changes no limit.
  */
 import { Produce } from '../../src/brokers/kafka/protocol/apis/data.js';
 import type { SendCallback } from '../../src/client/options.js';
 import { BatchBuffers } from '../../src/record/batch-buffers.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
+import type { BatchProducer } from '../../src/record/batch-producer.js';
 import type { Routing, TargetProducer } from '../load/target.js';
-import type { CellSettings } from '../plan/plan.js';
+import { BATCHES_IN_FLIGHT, type CellSettings } from '../plan/plan.js';
 import type { CompressionEstimate } from './compression-estimate.js';
 import { errorOf, type KafkaConnection, TIMEOUT_MS } from '../../src/kafka-client/kafka-connection.js';
 
 /** The first Produce version that allows zstd. */
 const VERSION = 7;
-const MAX_IN_FLIGHT = 5;
+/** The Java client's `max.request.size`. A request ends before the batch that would exceed it. */
+const REQUEST_BYTES_MAX = 2 ** 20;
 const RECORD_OVERHEAD_BYTES = 16;
 /**
  * The most compressed bytes that a batch is planned to have. Kafka's Java client splits and resends a batch that exceeds a broker's limit
  * of 1 MiB. This producer never retries, so it leaves room for a wrong compression estimate.
  */
 const ESTIMATED_BYTES_MAX = 640 * 1024;
+
+/** What InitProducerId gives an idempotent producer (KIP-98). */
+export type ProducerIdentity = Omit<BatchProducer, 'baseSequence'>;
 
 interface Batch {
   readonly index: number;
@@ -48,13 +53,27 @@ export class KafkaProducer implements TargetProducer {
   readonly #queues: Batch[][];
   readonly #brokers: Broker[];
   readonly #buffers = new BatchBuffers(16 * 2 ** 20);
+  readonly #identity: ProducerIdentity | undefined;
+  /** The sequence number of each partition's next batch. */
+  readonly #sequences: number[];
   #sent = 0;
   #stickyBytes = 0;
   #lingering: NodeJS.Timeout | undefined;
   #soon: NodeJS.Immediate | undefined;
 
-  /** @param leaders the connection to each partition's leader; the producer closes them */
-  constructor(cell: CellSettings, topic: string, leaders: readonly KafkaConnection[], estimate: CompressionEstimate) {
+  /**
+   * @param leaders the connection to each partition's leader; the producer closes them
+   * @param identity makes the producer idempotent
+   */
+  constructor(
+    cell: CellSettings,
+    topic: string,
+    leaders: readonly KafkaConnection[],
+    estimate: CompressionEstimate,
+    identity?: ProducerIdentity,
+  ) {
+    this.#identity = identity;
+    this.#sequences = leaders.map(() => 0);
     this.#estimate = estimate;
     this.#cell = cell;
     this.#topic = topic;
@@ -113,7 +132,7 @@ export class KafkaProducer implements TargetProducer {
     const nowMs = performance.now();
     let nextMs = Infinity;
     for (const broker of this.#brokers) {
-      while (broker.inFlight < MAX_IN_FLIGHT) {
+      while (broker.inFlight < BATCHES_IN_FLIGHT) {
         const dueAtMs = Math.min(
           ...broker.queues.map((queue) => (queue.length > 1 ? 0 : (queue[0]?.dueAtMs ?? Infinity))),
         );
@@ -121,14 +140,30 @@ export class KafkaProducer implements TargetProducer {
           nextMs = Math.min(nextMs, dueAtMs);
           break;
         }
-        void this.#produce(
-          broker,
-          broker.queues.flatMap((queue) => queue.shift() ?? []),
-        );
+        void this.#produce(broker, this.#nextBatches(broker));
       }
     }
     if (nextMs < Infinity) this.#lingering = setTimeout(this.#drain, Math.ceil(nextMs - nowMs));
   };
+
+  /** Takes the oldest batch of each partition, as far as a request has room. Partitions that are left out go first next time. */
+  #nextBatches({ queues }: Broker): Batch[] {
+    const { batch: size, compression } = this.#cell;
+    const batches: Batch[] = [];
+    let bytes = 0;
+    for (const [i, queue] of queues.entries()) {
+      const plainBytes = queue[0]?.builder.sizeBytes;
+      if (plainBytes === undefined) continue;
+      // A compressed batch is planned to end within the batch size.
+      bytes += compression === 'none' || size === 'record' ? plainBytes : Math.min(plainBytes, size);
+      if (bytes > REQUEST_BYTES_MAX && batches.length > 0) {
+        queues.push(...queues.splice(0, i));
+        break;
+      }
+      batches.push(queue.shift()!);
+    }
+    return batches;
+  }
 
   async #produce(broker: Broker, batches: readonly Batch[]): Promise<void> {
     broker.inFlight += 1;
@@ -146,9 +181,14 @@ export class KafkaProducer implements TargetProducer {
     batches: readonly Batch[],
   ): Promise<(partition: number) => [Error | null, baseOffset: number]> {
     const { acks, compression } = this.#cell;
-    const parts = batches.map(async ({ index, builder, isFull }) => {
+    const parts = batches.map(async ({ index, builder, isFull, callbacks }) => {
       const plainBytes = builder.sizeBytes;
-      const records = await builder.finishCompressed(compression);
+      const baseSequence = this.#sequences[index]!;
+      this.#sequences[index] = baseSequence + callbacks.length;
+      const records = await builder.finishCompressed(
+        compression,
+        this.#identity && { ...this.#identity, baseSequence },
+      );
       // Only full batches update the estimate. The last batches of a load are small and compress badly, so counting them would shrink the
       // batches of the next measurement.
       if (isFull) this.#estimate.observe(plainBytes, records.length);

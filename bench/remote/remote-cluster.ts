@@ -10,11 +10,20 @@ import type { TopicReader, TopicShape } from '../cluster/cluster.js';
 import type { TargetProducer } from '../load/target.js';
 import { say } from '../machine/workspace.js';
 import type { CellSettings } from '../plan/plan.js';
+import { Capacity } from './capacity.js';
 import type { ClusterLayout } from './cluster-layout.js';
 
 /** If the benchmark is killed, its records expire after this time. */
 export const RETENTION_MS = 6 * 3_600_000;
 const DELETE_MS = 20_000;
+const BURST_CELL = {
+  acks: 'all',
+  flush: 'none',
+  idempotence: false,
+  batch: 256 * 1024,
+  compression: 'none',
+  recordBytes: 1024,
+} as const;
 
 export interface RemoteTopic {
   /** The node id of each partition's leader. */
@@ -25,12 +34,14 @@ export interface RemoteTopic {
 }
 
 export type RemoteShape = Required<Pick<TopicShape, 'flush' | 'partitions' | 'replicas'>> &
-  Pick<TopicShape, 'retentionMs'>;
+  Pick<TopicShape, 'retentionMs' | 'minInSyncReplicas'>;
 
 export interface RemoteClient extends TopicReader {
   readonly nodes: number;
   /** One sentence for each way in which the cluster has distorted a measurement, by cause. */
   readonly distortions?: ReadonlyMap<string, string>;
+  /** Absent if the cluster always does. */
+  allowsIdempotence?(): Promise<boolean>;
   describeTopic(topic: string): Promise<RemoteTopic>;
   layout(topics: readonly string[]): Promise<ClusterLayout>;
   /** The first offset with a timestamp of `at` or later. If there is none, it is −1 or the end offset. */
@@ -53,6 +64,8 @@ export class RemoteCluster {
   readonly prefix: string;
   /** Signals a failure once nothing more may be sent to the cluster. */
   readonly stopped = new Failure();
+  /** What the cluster has shown that it can take. */
+  readonly capacity = new Capacity((topic, bytes) => this.#burst(topic, bytes));
   readonly #maxBytes: number;
   readonly #topics = new Map<string, Promise<void>>();
   #closed: Promise<void> | undefined;
@@ -67,11 +80,12 @@ export class RemoteCluster {
   }
 
   async topicFor(shape: TopicShape): Promise<string> {
-    const { flush, partitions = 1, replicas = Math.min(3, this.client.nodes), retentionMs } = shape;
+    const { flush, partitions = 1, replicas = Math.min(3, this.client.nodes), minInSyncReplicas, retentionMs } = shape;
     if (this.#closed !== undefined) throw new VarveError('CLOSED', 'the run has ended');
-    const topic = `${this.prefix}-${flush}-${partitions}x${replicas}${retentionMs ? '-retained' : ''}`;
-    if (!this.#topics.has(topic))
-      this.#topics.set(topic, this.client.createTopic(topic, { flush, partitions, replicas, retentionMs }));
+    const suffix = (minInSyncReplicas ? `-min${minInSyncReplicas}` : '') + (retentionMs ? '-retained' : '');
+    const topic = `${this.prefix}-${flush}-${partitions}x${replicas}${suffix}`;
+    const settings = { flush, partitions, replicas, retentionMs, ...(minInSyncReplicas && { minInSyncReplicas }) };
+    if (!this.#topics.has(topic)) this.#topics.set(topic, this.client.createTopic(topic, settings));
     await this.#topics.get(topic)!.catch((cause: VarveError) => {
       if (cause.code !== 'NOT_AUTHORIZED') throw cause;
       this.#topics.delete(topic);
@@ -113,6 +127,23 @@ export class RemoteCluster {
       },
       close: () => producer.close(),
     };
+  }
+
+  /** Sends this many incompressible bytes to a topic's first partition. @returns the time until all are acknowledged */
+  async #burst(topic: string, bytes: number): Promise<number> {
+    const value = randomBytes(Math.min(bytes, BURST_CELL.recordBytes));
+    const producer = await this.producer(BURST_CELL, topic, 2 * Math.max(bytes, BURST_CELL.batch));
+    // A failed send is counted as a distortion, and the measurement that follows reports it.
+    const send = (): Promise<unknown> => new Promise((done) => producer.send(value, done, { key: null, partition: 0 }));
+    try {
+      // The first record sets up the connection.
+      await this.stopped.or(send());
+      const beganMs = performance.now();
+      await this.stopped.or(Promise.all(Array.from({ length: Math.ceil(bytes / value.length) }, send)));
+      return performance.now() - beganMs;
+    } finally {
+      await producer.close();
+    }
   }
 
   /** Deletes the benchmark's topics, and reports any that could not be deleted. */

@@ -22,8 +22,16 @@ export async function remoteTarget(
     topic,
     reader: cluster.client,
     client: kind === 'kafka' ? 'java' : 'varve',
+    inFlightBytes: ({ compression }) => cluster.capacity.inFlightBytes(topic, IN_FLIGHT_BYTES, compression !== 'none'),
     async producer({ batchBytes: batch, ...settings }) {
-      const cell = { ...shape, ...settings, batch, acks: 'all', recordBytes: 0 } as const;
+      const cell = {
+        ...shape,
+        ...settings,
+        batch,
+        acks: 'all',
+        recordBytes: 0,
+        ...(kind === 'kafka' && { idempotence: false }),
+      } as const;
       const producer = await cluster.producer(cell, topic, 2 * IN_FLIGHT_BYTES);
       return {
         send(record, done) {

@@ -3,12 +3,16 @@
  * what that costs. Batching and compression come from the advice for the workload.
  */
 import { bytes, milliseconds } from '../../harness/report/format.js';
+import { type Advice, batchingText } from '../advice/advise.js';
 import { CLIENT_DEFAULTS, type SettingsBlock } from '../clients/client-settings.js';
+import { workloadText } from '../load/workload.js';
 import { environmentLabel } from '../plan/environments.js';
 import { type Change, type CellSettings, changesOf, referencesOf } from '../plan/plan.js';
 import type { Answer, BenchResult, UnansweredResult, Verdict } from '../result/result.js';
 import { type Figures, figuresOf, type Report, reportOf } from './figures.js';
-import { costSentence, riskSentences, safetyCosts } from './safety-cost.js';
+import { costSentences } from './row-comparisons.js';
+import { listedSettings } from './row-settings.js';
+import { riskSentences, type SafetyCosts, safetyCosts } from './safety-cost.js';
 import { kafkaSentence } from './steady-figures.js';
 import { batchingVerdict, codecVerdict, settingsOf } from './workload-advice.js';
 
@@ -16,6 +20,11 @@ export const OWN_WORKLOAD =
   "The present settings are the client's defaults. For your own workload, add flags such as\n" +
   '--rate 5000 --producers 2 --partitions 12 --keys 0 --p99 50 --payload events.ndjson\n' +
   '(with npm: npm start -- --rate 5000), or sample a topic with "varve bench tune".';
+/** Introduces the two answers whose load is not the main table's. */
+export function workloadIntroduction({ workload, present }: Advice): string {
+  return `The next two answers have a load of their own, with acks=all: ${workloadText(workload)}. Its present settings are ${batchingText(present.settings)}.`;
+}
+
 const NOT_COMPARED = {
   choice: 'no advice',
   reason: 'No other was compared: give --batch, --linger or --compression several values.',
@@ -92,11 +101,24 @@ export function shownAnswers(result: Report<BenchResult>): ShownAnswer[] {
       // The choice is the same in every environment.
       const { choice } = verdicts[0]!;
       if (question !== DURABILITY_QUESTION) return { question, choice, reasons: reasonsOf(verdicts) };
-      const reasons = costs
-        ? [costSentence(costs), `${riskSentences(result, costs)} ${kafkaSentence(result)}`]
-        : [...reasonsOf(verdicts), kafkaSentence(result)];
-      return { question, choice, reasons: reasons.filter(Boolean) };
+      if (costs === undefined) return { question, choice, reasons: [...reasonsOf(verdicts), kafkaSentence(result)] };
+      const compared = costsOf(result, costs);
+      const rows = costs.rows.map(({ settings }) => settings);
+      const isOnKafka = rows[0]!.environment === 'kafka';
+      const isOfDurability = listedSettings(rows).some(({ name }) => name === 'acks');
+      if (isOfDurability && !(isOnKafka && rows.some(({ flush }) => flush === 'sync')))
+        return {
+          question,
+          choice,
+          reasons: [...compared, `${riskSentences(result, costs)} ${kafkaSentence(result)}`.trim()],
+        };
+      return { question: 'What does each change cost?', choice: '', reasons: [...compared, kafkaSentence(result)] };
     });
+}
+
+/** An invalid run draws no conclusion from its speeds. */
+function costsOf({ valid, plan }: Report, costs: SafetyCosts): string[] {
+  return valid ? costSentences(costs, plan.mainTableOnly === true) : ['The run is invalid, so it states no cost.'];
 }
 
 /** A reason that holds in every environment stands once. */
@@ -124,7 +146,7 @@ function durability(result: Report, { reference, acks, flush }: Candidates): Cho
   const isSafe = reference.settings.acks === 'all' && (isKafka || reference.settings.flush === 'sync');
   const costs = safetyCosts(result);
   if (costs && costs.rows[0]!.settings.environment === reference.settings.environment)
-    return { ...safe, reason: `${costSentence(costs)} ${riskSentences(result, costs)}`.trim() };
+    return { ...safe, reason: [...costsOf(result, costs), riskSentences(result, costs)].join(' ') };
   const others = (['flush', 'acks'] as const).flatMap((change) => {
     const [{ one, settings } = reference] = { acks, flush }[change];
     return one && one !== reference.one ? `${milliseconds(one.p50Ms!)} ms with ${changeText(change, settings)}` : [];

@@ -5,7 +5,7 @@ import type { Measurement } from '../result/measurement.js';
 import { measurementsOf } from '../result/measurement-list.js';
 import type { BenchResult } from '../result/result.js';
 
-type Line = Readonly<Record<string, string | number | undefined>>;
+type Line = Readonly<Record<string, string | number | boolean | undefined>>;
 
 /** Scripts rely on the positions of these columns. Those of other metrics follow. */
 const COLUMNS = [

@@ -1,6 +1,7 @@
 /** What one fault cost one acks and flush setting: in records, and as a span of writes, which carries over to other rates. */
-import { count, milliseconds, whole } from '../../harness/report/format.js';
-import type { Fault } from '../plan/fault.js';
+import { milliseconds, whole } from '../../harness/report/format.js';
+import { FAULTS, type Fault, faultKind } from '../plan/fault.js';
+import { writesWithoutOneNode } from '../plan/guarantee.js';
 import type { CellSettings } from '../plan/plan.js';
 import { faultsIn, faultsOf, type Report } from './figures.js';
 import {
@@ -18,9 +19,13 @@ export const FAULT_TITLES: Readonly<Record<Fault, string>> = {
   'cut-off': 'leader isolated,\nthen killed',
   'power-leader': 'power cut of\nthe leader',
   'kill-leader': 'kill -9 of\nthe leader',
-  'power-all': 'power cut of\nall nodes',
-  'kill-all': 'kill -9 of\nall nodes',
+  'power-all': 'power cut of\nall brokers',
+  'kill-all': 'kill -9 of\nall brokers',
 };
+
+const THIS_TIME = ' this time';
+const GROWS = '*';
+const STALLS = '‡';
 
 /** The faults of the leader, which show what acks risks, and those of all nodes, which show what flush risks. The harshest come first. */
 const FAULTS_BY_REACH: readonly (readonly Fault[])[] = [
@@ -57,14 +62,16 @@ export function lossOf(result: Report, settings: CellSettings, fault: Fault): Lo
   const { overall, mayLose, wasOffline } = shown;
   const [records, spanMs] = [overall.lost!, overall.lostSpanMs!];
   const atRate = atOtherRate(shown, 'high');
+  const stalls = faultKind(fault).nodes === 'leader' && !writesWithoutOneNode(settings);
   const loss = (rest: string): Loss => ({
-    text: `${whole(records)}${atRate}${rest}${wasOffline ? OFFLINE : ''}`,
-    bareText: `${whole(records)}${rest}`,
+    text: `${whole(records)}${rest}${atRate}${wasOffline ? OFFLINE : ''}${stalls ? STALLS : ''}`,
+    bareText: `${whole(records)}${rest}${stalls ? STALLS : ''}`,
     atRate,
     wasOffline,
   });
-  if (records === 0) return loss(mayLose === 'nothing' ? '' : ', but can lose');
-  const span = ` (${milliseconds(spanMs)} ms${isBoundByTest(fault, settings) ? '*' : ''})`;
+  if (records === 0) return loss(mayLose === 'nothing' ? '' : THIS_TIME);
+  // A span that only repeats the length of the test would be taken for a property of the setting.
+  const span = isBoundByTest(fault, settings) ? GROWS : ` (last ${milliseconds(spanMs)} ms)`;
   return { ...loss(span), amount: { records, spanMs } };
 }
 
@@ -77,13 +84,26 @@ function isBoundByTest(fault: Fault, { flush }: CellSettings): boolean {
 export function lossNote(result: Report, all: readonly CellSettings[]): string {
   const faults = shownFaults(result);
   if (faults.length === 0) return '';
-  const rate = count(highRateOf(result, all[0]!.recordBytes));
-  const how = result.powerCutSimulated ? '; simulated power cuts' : '';
+  const rate = whole(highRateOf(result, all[0]!.recordBytes));
   const losses = faults.flatMap((fault) => all.map((one) => ({ fault, one, ...lossOf(result, one, fault) })));
-  const marks = [
-    losses.some(({ fault, one, amount }) => amount && isBoundByTest(fault, one)) &&
-      '* Only as long as the test: it can be more.',
-    losses.some(({ wasOffline }) => wasOffline) && OFFLINE_NOTE,
+  const has = (mark: string): boolean => losses.some(({ text }) => text.includes(mark));
+  const grows = (fault: Fault): boolean => losses.some((one) => one.fault === fault && one.text.includes(GROWS));
+  const sent = all.some(({ acks }) => acks === 0) ? ' (with acks=0, sent)' : '';
+  const where = result.plan.mainTableOnly ? '' : ' to 1 partition';
+  const causes = [
+    grows('cut-off') && `the time that the leader is isolated (here ${FAULTS['cut-off'].cutOffMs} ms)`,
+    grows('power-all') && 'the time since the last fsync (here about a second)',
   ].filter(Boolean);
-  return `Lost: acknowledged records (ms of writes), at ${rate}/s each on local nodes${how}.\n${marks.join(' ')}`.trim();
+  const method = [
+    `Lost: acknowledged${sent} and gone, at ${rate} records/s${where}, without emulation.`,
+    all.some(({ farReplicaMs }) => farReplicaMs) && 'A row with a far replica needs emulation, and so gets no faults.',
+    result.powerCutSimulated && 'Power cuts are simulated.',
+    has(THIS_TIME) && `0${THIS_TIME}: the setting allows a loss, but this test had none.`,
+  ];
+  const marks = [
+    causes.length > 0 && `${GROWS} Grows with ${causes.join(', or with ')}.`,
+    has(OFFLINE) && OFFLINE_NOTE,
+    has(STALLS) && `${STALLS} Such a partition takes no writes until the broker is back.`,
+  ];
+  return [method.filter(Boolean).join(' '), ...marks].filter(Boolean).join('\n');
 }

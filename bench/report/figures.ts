@@ -1,6 +1,7 @@
 /** The view of a benchmark result that the reports read (`Report`), and the functions that look up figures in its list of measurements. */
+import { NODES } from '../cluster/cluster.js';
 import { FAULT_NAMES } from '../plan/fault.js';
-import type { CellSettings } from '../plan/plan.js';
+import { type CellSettings, cellName } from '../plan/plan.js';
 import { findSetting } from '../result/comparisons.js';
 import type { FaultMeasurement, Measurement, Metrics, SettingLoad, SettingMeasurement } from '../result/measurement.js';
 import { measurementsOf } from '../result/measurement-list.js';
@@ -39,9 +40,14 @@ export function faultsIn({ measurements }: Report, rate?: 'moderate' | 'equal'):
   return faults.filter((one) => rate === undefined || (one.rate === 'moderate') === (rate === 'moderate'));
 }
 
-/** The faults with this acks and flush setting, at any rate, batch size and codec. */
-export function faultsOf(report: Report, { acks, flush }: CellSettings): FaultMeasurement[] {
-  return faultsIn(report).filter(({ settings }) => settings.acks === acks && settings.flush === flush);
+/** The faults of a question's row, or in a preset those with the same acks, flush and replicas, at any rate, batch size and codec. */
+export function faultsOf(report: Report, { environment: _, ...row }: CellSettings): FaultMeasurement[] {
+  if (report.plan.mainTableOnly)
+    return faultsIn(report, 'equal').filter(({ settings }) => cellName(settings) === cellName(row));
+  const { acks, flush, replicas = NODES } = row;
+  return faultsIn(report).filter(
+    ({ settings }) => settings.acks === acks && settings.flush === flush && (settings.replicas ?? NODES) === replicas,
+  );
 }
 
 /** One setting's throughput and latency. Unmeasured values are undefined. */

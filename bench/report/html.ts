@@ -6,6 +6,7 @@ import { escapeHtml, type Section, sectionHtml, table } from '../../harness/repo
 import { bytes, duration, ratio } from '../../harness/report/format.js';
 import { STYLE } from '../../harness/report/style.js';
 import type { SettingsBlock } from '../clients/client-settings.js';
+import { NODES } from '../cluster/cluster.js';
 import { workloadText } from '../load/workload.js';
 import { remoteOf } from '../plan/plan.js';
 import type { BenchResult } from '../result/result.js';
@@ -58,7 +59,7 @@ ${notice('Invalid run: do not quote these figures', result.problems, 'bad')}
 <div class="answers first">${durabilityAnswer}</div>
 ${result.plan.sustainedSeconds ? curvesFigure(result) : ''}
 ${costs ? safetyChart(result, costs) : figuresHtml(durability)}
-${advice ? `<p class="workload">Workload: <b>${escapeHtml(workloadText(advice.workload))}</b></p><p class="soft">${escapeHtml(OWN_WORKLOAD)}</p>` : ''}
+${advice ? `<p class="workload">The next two answers have a workload of their own: <b>${escapeHtml(workloadText(advice.workload))}</b></p><p class="soft">${escapeHtml(OWN_WORKLOAD)}</p>` : ''}
 <div class="columns answers">${workloadAnswers.join('')}</div>
 <div class="columns">${advice && answers.length > 0 ? adviceChart(advice) : ''}${besideChart.map(figuresHtml).join('')}</div>
 ${batching.map(figuresHtml).join('\n')}
@@ -78,7 +79,7 @@ const RERUN_NOTE = 'This page contains the whole result: “varve bench --rerun 
 function header({ environment, startedAt, seconds, plan }: Report): string {
   const facts = [
     `varve ${environment.varve}`,
-    `${remoteOf(plan) ? 'your cluster, from a client' : '3 nodes on one machine'} with ${environment.cores} cores`,
+    `${remoteOf(plan) ? 'your cluster, from a client' : `${plan.nodes ?? NODES} nodes on one machine`} with ${environment.cores} cores`,
     `${startedAt.slice(0, 10)}, took ${duration(seconds)}`,
   ];
   return `<h1>What each setting costs, and what it loses</h1>\n<p class="soft">${escapeHtml(facts.join(' · '))}</p>`;
@@ -134,7 +135,7 @@ function environment(result: Report): string {
       'zstd ratio',
       result.payload.map((one) => `${ratio(one.recordsRatio)} (source: ${ratio(one.sourceRatio)})`).join(', '),
     ],
-    ['load', `${result.plan.producers} producers, ${result.plan.window} records in flight each`],
+    ['peak load', `${result.plan.producers} producers, ${result.plan.window} records in flight each`],
     ['command', result.command],
   ];
   const rows = pairs.flatMap(([name, value]) =>

@@ -6,6 +6,7 @@ import { FAULT_NAMES, type Fault } from '../plan/fault.js';
 import { weakestPromise } from '../plan/guarantee.js';
 import { batchName, type CellSettings, sizeName } from '../plan/plan.js';
 import { offeredRate, type StrikeRate } from '../plan/strikes.js';
+import { variantText } from '../plan/variants.js';
 import { groupBy } from '../result/losses.js';
 import { type FaultMeasurement, type Measurement, valuesOf } from '../result/measurement.js';
 import { faultsIn, faultsOf, type Report } from './figures.js';
@@ -25,7 +26,7 @@ export interface TextTable {
 export const VIOLATED = 'VIOLATED';
 export const NOT_MEASURED = 'not measured';
 export const OFFLINE = '†';
-export const OFFLINE_NOTE = `${OFFLINE} Offline until an operator accepted the loss.`;
+export const OFFLINE_NOTE = `${OFFLINE} The partition stayed offline until an operator accepted the loss.`;
 
 const FAULT_HEADS: Readonly<Record<Fault, string>> = {
   'kill-leader': 'kill\nleader',
@@ -96,6 +97,9 @@ function lossTable(result: Report): TextTable {
     (size) => `${count(highRateOf(result, size))} records/s of ${bytes(size)}`,
   );
   const offline = survival.some(({ wasOffline }) => wasOffline) ? `${OFFLINE_NOTE} ` : '';
+  const where = result.plan.mainTableOnly
+    ? "with each row's settings"
+    : `on one partition with replication factor ${survival[0]?.settings.replicas ?? NODES}`;
   const power = result.powerCut === undefined ? '' : `Power cuts: ${result.powerCut}.`;
   return {
     title: 'Acknowledged records lost, by fault',
@@ -110,8 +114,8 @@ function lossTable(result: Report): TextTable {
     rows,
     leftColumns: isVaried ? 4 : 3,
     note:
-      `The worst of each kind; – was not measured. A fault comes after half a second in which each acks value got ${rates.join(', or ')}, on one partition with ` +
-      `replication factor ${NODES} and no emulation. Longer or faster loads can lose more. With acks=0, records that were ` +
+      `The worst of each kind; – was not measured. A fault comes after half a second in which each acks value got ${rates.join(', or ')}, ${where} ` +
+      `and no emulation. Longer or faster loads can lose more. With acks=0, records that were ` +
       `sent count. ${offline}${power}`.trim(),
   };
 }
@@ -179,8 +183,8 @@ export function riskTables(result: Report): TextTable[] {
   return [table];
 }
 
-function shapeOf({ batch, compression, recordBytes }: CellSettings): string {
-  return `${batchName(batch)} ${compression} ${sizeName(recordBytes)}`;
+function shapeOf(cell: CellSettings): string {
+  return `${batchName(cell.batch)} ${cell.compression} ${sizeName(cell.recordBytes)}${variantText(cell)}`;
 }
 
 function mayLose(settings: CellSettings): string {

@@ -18,10 +18,12 @@ export function resultMarkdown(whole: BenchResult): string {
   const parts = [
     `## varve bench: ${verdictOf(whole)}`,
     list([...result.failures, ...result.problems]),
-    result.workloadAdvice ? `Workload: ${workloadText(result.workloadAdvice.workload)}` : '',
+    result.workloadAdvice
+      ? `Workload of the answers on codec and batching: ${workloadText(result.workloadAdvice.workload)}`
+      : '',
     ...shownAnswers(result).flatMap(({ question, choice, reasons }) => [
       `### ${question}`,
-      `**${escaped(choice)}**`,
+      choice && `**${escaped(choice)}**`,
       list(reasons),
     ]),
     ...[...overviewTables(result), ...steadyTables(result), ...trialTables(result)].flatMap(section),
@@ -37,9 +39,10 @@ export function resultMarkdown(whole: BenchResult): string {
   return `${parts.filter((part) => part !== '').join('\n\n')}\n`;
 }
 
-function verdictOf({ failed, valid }: BenchResult): string {
+function verdictOf({ failed, valid, unfinished }: BenchResult): string {
   if (failed) return 'a guarantee was violated';
-  return valid ? 'all guarantees held' : 'invalid run';
+  if (!valid) return 'invalid run';
+  return unfinished ? 'interrupted' : 'all guarantees held';
 }
 
 export function section({ title, head, rows, leftColumns, note }: TextTable): string[] {

@@ -10,8 +10,9 @@ import { changeText } from './advice.js';
 import { FAULT_TITLES, lossNote, lossOf, shownFaults } from './fault-losses.js';
 import { type Figures, figuresOf, type Report, under } from './figures.js';
 import { NOT_MEASURED, riskTables, type TextTable } from './loss-tables.js';
-import { batchingTables, limitText } from './ranking-tables.js';
-import { CANNOT_WAIT, type SafetyCosts, safetyCosts, safetyNote } from './safety-cost.js';
+import { batchingTables, LIMIT_HEAD, limitText } from './ranking-tables.js';
+import { listedSettings } from './row-settings.js';
+import { NO_ACK, type SafetyCosts, safetyCosts, safetyNote } from './safety-cost.js';
 import { steadyRateOf } from './steady-figures.js';
 import { sustainedTable } from './sustained-table.js';
 import { rangeText } from './workload-advice.js';
@@ -33,26 +34,29 @@ interface Column {
   readonly texts: readonly (string | undefined)[];
 }
 
-/** A row for each setting: its acks and flush, those of `columns` that are not empty, and its losses. */
+/** A row for each setting: what it lists, those of `columns` that are not empty, and its losses. */
 function besideLosses(
   result: Report,
   settings: readonly CellSettings[],
   columns: readonly Column[],
-): Pick<TextTable, 'title' | 'head' | 'rows'> {
+): Pick<TextTable, 'title' | 'head' | 'rows' | 'leftColumns'> {
   const losses = shownFaults(result).map((fault) => ({
-    title: `lost:\n${FAULT_TITLES[fault]}`,
+    title: `records lost:\n${FAULT_TITLES[fault]}`,
     texts: settings.map((one) => lossOf(result, one, fault).text),
   }));
+  const listed = listedSettings(settings);
   const all = [
-    { title: 'acks', texts: settings.map(({ acks }) => `${acks}`) },
-    { title: 'flush', texts: settings.map(({ flush, environment }) => (environment === 'kafka' ? '–' : flush)) },
+    ...listed.map(({ head, value }) => ({ title: head, texts: settings.map(value) })),
     ...columns.filter(({ texts }) => texts.some(Boolean)),
-    ...(losses.length > 0 ? losses : [{ title: 'lost', texts: settings.map(() => NOT_MEASURED) }]),
+    ...(losses.length > 0 ? losses : [{ title: 'records lost', texts: settings.map(() => NOT_MEASURED) }]),
   ];
   return {
-    title: TITLE,
+    title: listed.every(({ name }) => name === 'acks' || name === 'flush')
+      ? TITLE
+      : 'What each setting costs and loses',
     head: all.map(({ title }) => title),
-    rows: settings.map((_, i) => all.map(({ texts }) => texts[i] ?? '–')),
+    rows: settings.map((_, i) => all.map(({ texts }) => texts[i] ?? (settings[i]!.acks === 0 ? NO_ACK : NOT_MEASURED))),
+    leftColumns: listed.length,
   };
 }
 
@@ -60,20 +64,17 @@ function rankedTable(result: Report, costs: SafetyCosts): TextTable {
   const { rows } = costs;
   const settings = rows.map((row) => row.settings);
   const at = `at ${whole(steadyRateOf(result) ?? 0)}/s:`;
-  return {
-    ...besideLosses(result, settings, [
-      { title: 'a producer\nthat waits:\none write', texts: rows.map(({ write }) => write?.text ?? CANNOT_WAIT) },
-      ...rows[0]!.throughputs.flatMap(({ batch }, i) => [
-        { title: `records/s,\nbatches of\n${batch}`, texts: rows.map(({ throughputs }) => throughputs[i]!.text) },
-        { title: 'limit', texts: rows.map(({ throughputs }) => limitText(throughputs[i]!.limitedBy)) },
-      ]),
-      { title: `${at}\np99 until\nthe ack`, texts: rows.map(({ ackP99 }) => ackP99?.text) },
-      { title: 'p99 until\na consumer\nhas it', texts: rows.map(({ consumerP99 }) => consumerP99?.text) },
-    ]),
-    leftColumns: 2,
-    breakColumn: 3 + 2 * rows[0]!.throughputs.length,
-    note: safetyNote(result, costs),
-  };
+  const throughputs = rows[0]!.throughputs.flatMap(({ producer }, i) => [
+    { title: `records/s,\n${producer.replace(/ (?=\S+$)/, '\n')}`, texts: rows.map((row) => row.throughputs[i]!.text) },
+    { title: LIMIT_HEAD, texts: rows.map((row) => limitText(row.throughputs[i]!.limitedBy)) },
+  ]);
+  const table = besideLosses(result, settings, [
+    { title: 'one write\nat a time:\np50', texts: rows.map(({ write }) => write?.text ?? NO_ACK) },
+    ...throughputs,
+    { title: `${at}\np50 until\nthe ack`, texts: rows.map(({ ackP50 }) => ackP50?.text) },
+    { title: `${at}\np50 until\nconsumed`, texts: rows.map(({ consumerP50 }) => consumerP50?.text) },
+  ]);
+  return { ...table, breakColumn: table.leftColumns + 1 + throughputs.length, note: safetyNote(result, costs) };
 }
 
 function durabilityTable(result: Report): TextTable {
@@ -104,7 +105,7 @@ function durabilityTable(result: Report): TextTable {
     ];
   });
   const settings = environments[0]!.map((one) => one.settings);
-  return { ...besideLosses(result, settings, columns), leftColumns: 2, note: noteOf(result, settings) };
+  return { ...besideLosses(result, settings, columns), note: noteOf(result, settings) };
 }
 
 /** The rates of the rounds that neither a slow disk nor other programs disturbed, or of all rounds if each was disturbed. */

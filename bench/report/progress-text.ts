@@ -14,6 +14,7 @@ import {
 } from '../plan/plan.js';
 import { isRanked } from '../plan/rankings.js';
 import { batchingStrikes, type PacedStrike, type Strike, strikesOf } from '../plan/strikes.js';
+import { variantText } from '../plan/variants.js';
 import { groupBy, worstOf } from '../result/losses.js';
 import { faultMeasurement } from '../result/measurement-list.js';
 import type { RatePoint, SurvivalResult } from '../result/result.js';
@@ -24,7 +25,7 @@ export function intentionOf(plan: BenchPlan): string {
   const faults = strikesOf(plan).length + batchingStrikes(plan, []).length;
   const measured = showsCellRates(plan)
     ? `${counted(cellsOf(plan).length, 'setting')} × ${counted(plan.rounds, 'round')}${plan.extraRounds ? ' or more' : ''} of ${plan.seconds} s`
-    : 'the speed of each setting';
+    : `the speed of ${plan.mainTableOnly ? counted(cellsOf(plan).length, 'setting') : 'each setting'}`;
   const records = `records of ${plan.recordBytes.map(bytes).join(' and ')}, seed ${plan.seed}`;
   if (isRanked(plan)) return `varve bench: ${measured}, and ${counted(faults, 'fault')} of nodes; ${records}`;
   const sustained = plan.sustainedSeconds && `${plan.sustainedSeconds} s at each of ${CURVE_LOADS.length} rates`;
@@ -36,7 +37,7 @@ export function stepName(plan: BenchPlan, step: PlanStep): string {
   if (step.kind === 'sync-loop') return `baseline: write + fsync, ${bytes(step.recordBytes)}`;
   if (step.kind === 'floor') return `baseline: 3 minimal servers, ${step.storage}, ${bytes(step.recordBytes)}`;
   if (showsCellRates(plan)) return cellName(step.cell);
-  return `writing and reading back with ${durabilityName(step.cell)}, ${environmentLabel(step.cell.environment)}`;
+  return `writing and reading back with ${durabilityName(step.cell)}${variantText(step.cell)}, ${environmentLabel(step.cell.environment)}`;
 }
 
 export function pointOutcome({ acks }: CellSettings, { p50Ms, p99Ms, consumer }: RatePoint): string {
@@ -46,7 +47,11 @@ export function pointOutcome({ acks }: CellSettings, { p50Ms, p99Ms, consumer }:
 
 export function strikeName({ fault, rate, cells, perSecond }: PacedStrike): string {
   const first = cells[0]!;
-  const load = rate === 'moderate' ? durabilityName(first) : `flush=${first.flush}, ${count(perSecond)} records/s`;
+  const { idempotence: _, ...shared } = first;
+  const load =
+    rate === 'moderate'
+      ? durabilityName(first)
+      : `flush=${first.flush}${variantText(shared)}, ${count(perSecond)} records/s`;
   return `${FAULTS[fault].about} (${load})`;
 }
 

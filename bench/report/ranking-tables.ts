@@ -1,6 +1,6 @@
 /** Shows throughput by batch size and codec. A rate is printed only if it differs from the rates above it. */
 import { limitsText } from '../../harness/emulation/limits.js';
-import { bytes, count } from '../../harness/report/format.js';
+import { count } from '../../harness/report/format.js';
 import type { CellSettings } from '../plan/plan.js';
 import { type RankingPlan, rankingsOf } from '../plan/rankings.js';
 import { RANKED_BEYOND, type Ranking, rankMeasured } from '../result/rankings.js';
@@ -8,23 +8,28 @@ import type { Limit } from '../result/result.js';
 import { measured, type Report } from './figures.js';
 import type { TextTable } from './loss-tables.js';
 import { spanText } from './ranges.js';
+import { batchSizeText } from './row-settings.js';
 
-const RANKING_HEAD = ['records/s', 'gain', 'limit'];
+export const LIMIT_HEAD = 'limited by';
+const RANKING_HEAD = ['records/s', 'gain', LIMIT_HEAD];
 
 const LIMITS: Readonly<Record<Limit, string>> = {
   client: 'client CPU',
-  node: 'node CPU',
+  node: 'broker CPU',
   disk: 'disk',
-  network: 'link',
+  network: 'network',
   cluster: 'cluster',
-  batches: '5 batches',
-  window: 'window',
+  batches: 'round trips',
+  window: 'round trips',
 };
 
+const ROUND_TRIPS = 'Round trips: the producer was at its in-flight limit, waiting for acks.';
+const UNCLEAR = 'Unclear: no one limit held in most rounds.';
 const LIMIT_NOTES: Readonly<Partial<Record<Limit, string>>> = {
-  batches: '5 batches: the most that acks=all has in flight.',
-  window: 'window: the records in flight (--window).',
-  cluster: 'cluster: the cluster, or the way to it.',
+  network: "Network: a broker's link was full.",
+  batches: ROUND_TRIPS,
+  window: ROUND_TRIPS,
+  cluster: 'Cluster: the cluster or the way to it, and not the client.',
 };
 
 /** Ranks settings by the throughput of a pipelining producer. Returns a ranking for each of `subjects` that the run has measured. */
@@ -46,11 +51,13 @@ export function limitText(limit: Limit | undefined): string {
 
 /** The note under a table, which explains the rows' bottlenecks where their names are not self-explanatory. */
 export function limitNote(rows: readonly { readonly limitedBy?: Limit | undefined }[]): string {
-  return [...new Set(rows.flatMap(({ limitedBy }) => (limitedBy && LIMIT_NOTES[limitedBy]) ?? []))].join(' ');
+  return [...new Set(rows.flatMap(({ limitedBy }) => (limitedBy ? (LIMIT_NOTES[limitedBy] ?? []) : UNCLEAR)))].join(
+    ' ',
+  );
 }
 
 export function roundsText(rounds: number): string {
-  return rounds === 1 ? 'One round so far' : `Ranges of ${rounds} rounds`;
+  return rounds === 1 ? 'One round so far' : `Ranges span ${rounds} rounds`;
 }
 
 /** The cells under `RANKING_HEAD`, for each row. */
@@ -85,15 +92,11 @@ export function batchingTables(result: Report): TextTable[] {
       head: [...left, ...RANKING_HEAD],
       rows,
       leftColumns: left.length,
-      note: `One producer with acks=all that does not wait. ${roundsText(shown[0]!.rows[0]!.rates.length)}; "same" is within ${Math.round(100 * (RANKED_BEYOND - 1))} %. ${limitNote(shown.flatMap((one) => one.rows))}`.trim(),
+      note: `One producer with acks=all, at full speed. ${roundsText(shown[0]!.rows[0]!.rates.length)}; "same" is within ${Math.round(100 * (RANKED_BEYOND - 1))} %. ${limitNote(shown.flatMap((one) => one.rows))}`.trim(),
     },
   ];
 }
 
 function settingText(subject: Ranking['subject'], settings: CellSettings): string {
   return subject === 'compression' ? settings.compression : batchSizeText(settings);
-}
-
-export function batchSizeText({ batch }: CellSettings): string {
-  return batch === 'record' ? '1 record' : bytes(batch);
 }

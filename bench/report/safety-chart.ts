@@ -4,17 +4,18 @@ import { escapeHtml } from '../../harness/report/elements.js';
 import { whole } from '../../harness/report/format.js';
 import type { CellSettings } from '../plan/plan.js';
 import { render, WIDTH } from './charts.js';
-import { FAULT_TITLES, lossOf, shownFaults } from './fault-losses.js';
+import { FAULT_TITLES, lossNote, lossOf, shownFaults } from './fault-losses.js';
 import type { Report } from './figures.js';
-import { OFFLINE } from './loss-tables.js';
+import { NOT_MEASURED, OFFLINE } from './loss-tables.js';
 import type { Ranged } from './ranges.js';
 import { limitText } from './ranking-tables.js';
-import { CANNOT_WAIT, type SafetyCosts, safetyNote } from './safety-cost.js';
+import { listedSettings, rowLabel } from './row-settings.js';
+import { NO_ACK, type SafetyCosts, speedNote } from './safety-cost.js';
 import { followerDelayMs, slowFollowerNote, slowFollowerRows, steadyRateOf } from './steady-figures.js';
 
 const LABEL_WIDTH = 116;
 const HEAD_HEIGHT = 34;
-const ROW_HEIGHT = 36;
+const ROW_HEIGHT = 35;
 /** The room between a bar of full length and the next column. */
 const GAP = 12;
 /** The share of a column's width that a bar may take if a `detail` text follows it. */
@@ -39,37 +40,46 @@ interface Row {
   readonly settings: CellSettings;
 }
 
-/** @returns an HTML figure, whose parts stand below each other on a phone */
+/** @returns an HTML figure, whose parts stand below each other on a phone, and the paragraph that describes its loads */
 export function safetyChart(result: Report, costs: SafetyCosts): string {
-  const rows = costs.rows.map(({ settings }): Row => {
-    const { acks, flush, environment } = settings;
-    return { settings, label: environment === 'kafka' ? `acks=${acks}` : `acks=${acks}, ${flush}` };
-  });
-  const of = (name: 'write' | 'ackP99' | 'consumerP99', missing = '–'): Bar[] =>
-    costs.rows.map((row) => row[name] ?? plainBar(0, missing));
+  const listed = listedSettings(costs.rows.map(({ settings }) => settings));
+  const isOfDurability = listed.every(({ name }) => name === 'acks' || name === 'flush');
+  // Only acks and flush are short enough to be named in a label. Other rows have their values, in the order that the caption gives.
+  const rows = costs.rows.map(
+    ({ settings }): Row => ({
+      settings,
+      label: isOfDurability ? rowLabel(listed, settings) : listed.map(({ value }) => value(settings)).join(', '),
+    }),
+  );
+  const of = (name: 'write' | 'ackP50' | 'consumerP50'): Bar[] =>
+    costs.rows.map((row) => row[name] ?? plainBar(0, row.settings.acks === 0 ? NO_ACK : NOT_MEASURED));
   const rate = steadyRateOf(result);
-  const at = `at ${whole(rate ?? 0)} records/s`;
   const parts = [
-    part('Records/s of a producer, and its limit', 'var(--sync)', rows, throughputColumns(costs)),
+    part('Records/s, and what limited them', 'var(--sync)', rows, throughputColumns(costs)),
     lossPart(result, rows),
-    part('A producer that waits', 'var(--sync)', rows, scaled({ 'time for\none write': of('write', CANNOT_WAIT) })),
+    part('One write at a time', 'var(--sync)', rows, scaled({ 'p50 until\nthe ack': of('write') })),
     rate === undefined
       ? ''
       : part(
-          `p99 ${at}`,
+          `At ${whole(rate)} records/s`,
           'var(--sync)',
           rows,
-          scaled({ 'until it is\nacknowledged': of('ackP99'), 'until a consumer\nhas the record': of('consumerP99') }),
+          scaled({ 'p50 until\nthe ack': of('ackP50'), 'p50 until\nconsumed': of('consumerP50') }),
         ),
     slowFollowerPart(result),
   ];
-  const caption = `A row names acks and flush. A bar is the median of the rounds, and its line their range.\n${safetyNote(result, costs)}`;
-  return `<figure class="safety">${parts.join('')}<figcaption class="note">${escapeHtml(caption)}</figcaption></figure>`;
+  const names = listed.map(({ head }) => head.replace(/-\n/, '').replace('\n', ' ')).join(', ');
+  const caption = `Rows: ${names}. A bar is the median of the rounds, and its line their range.\n${lossNote(
+    result,
+    rows.map(({ settings }) => settings),
+  )}`;
+  return `<figure class="safety">${parts.join('')}<figcaption class="note">${escapeHtml(caption)}</figcaption></figure>
+<p class="note method">${escapeHtml(speedNote(result, costs))}</p>`;
 }
 
 function throughputColumns({ rows }: SafetyCosts): Column[] {
-  const columns = rows[0]!.throughputs.map(({ batch }, i): [string, Bar[]] => [
-    `batches of\n${batch}`,
+  const columns = rows[0]!.throughputs.map(({ producer }, i): [string, Bar[]] => [
+    `with\n${producer}`,
     rows.map(({ throughputs }) => ({ ...throughputs[i]!, detail: limitText(throughputs[i]!.limitedBy) })),
   ]);
   return narrowed(scaled(Object.fromEntries(columns)));
@@ -90,7 +100,7 @@ function lossPart(result: Report, rows: readonly Row[]): string {
     }),
   ]);
   if (columns.length === 0) return '';
-  return part('What it loses after the ack', 'var(--bad)', rows, narrowed(scaled(Object.fromEntries(columns))));
+  return part('Records lost after the ack', 'var(--bad)', rows, narrowed(scaled(Object.fromEntries(columns))));
 }
 
 function slowFollowerPart(result: Report): string {
@@ -98,10 +108,16 @@ function slowFollowerPart(result: Report): string {
   if (measured.length === 0) return '';
   const rows = measured.map(({ settings, waitsFor }) => ({ settings, label: `${waitsFor}, ${settings.flush}` }));
   const columns = scaled({
-    'p99, all followers\nhealthy': measured.map(({ healthy }) => healthy.ackP99!),
-    [`p99, one follower\n${followerDelayMs(result)} ms slower`]: measured.map(({ slow }) => slow.ackP99!),
+    'p50 until\nthe ack': measured.map(({ slow }) => slow.ackP50!),
+    'p99 until\nthe ack': measured.map(({ slow }) => slow.ackP99!),
   });
-  return part('What acks=all waits for', 'var(--sync)', rows, columns, slowFollowerNote(result));
+  return part(
+    `acks=all with one follower ${followerDelayMs(result)} ms slower`,
+    'var(--sync)',
+    rows,
+    columns,
+    slowFollowerNote(result),
+  );
 }
 
 function plainBar(value: number, text: string): Bar {

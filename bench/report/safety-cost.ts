@@ -1,34 +1,28 @@
 /**
- * What each acks and flush setting costs and loses, as figures and sentences. A producer that waits for each record pays in
- * latency, and one that does not wait pays in throughput. A figure is compared only with those of the same kind of producer, and a
- * cost is stated only if every round had it.
+ * The figures of the main table's rows, and the note that says how they were measured. A producer that waits for each record pays for a
+ * setting in latency, and one that does not wait pays in throughput.
  */
-import { bytes, milliseconds, whole } from '../../harness/report/format.js';
+import { whole } from '../../harness/report/format.js';
 import { hardwareText } from '../plan/environments.js';
 import type { Fault } from '../plan/fault.js';
-import type { CellSettings } from '../plan/plan.js';
+import { BATCHES_IN_FLIGHT, type CellSettings } from '../plan/plan.js';
+import { rankedWindow } from '../plan/rankings.js';
 import { valuesOf } from '../result/measurement.js';
-import { compareRates, type RankedSetting, type Ranking } from '../result/rankings.js';
+import type { Ranking } from '../result/rankings.js';
 import type { Limit } from '../result/result.js';
 import { lossNote, lossOf, shownFaults } from './fault-losses.js';
-import { faultsOf, measured, type Report, under } from './figures.js';
-import { extraTime, type Ranged, rangedRate, rangedTime, spanText } from './ranges.js';
-import { batchSizeText, limitNote, rankingsIn, roundsText } from './ranking-tables.js';
-import { type SteadyFigures, steadyFigures } from './steady-figures.js';
+import { faultsOf, measured, type Report } from './figures.js';
+import { type Ranged, rangedRate, rangedTime } from './ranges.js';
+import { limitNote, rankingsIn, roundsText } from './ranking-tables.js';
+import { batchSizeText, equalSettingsText, listedSettings } from './row-settings.js';
+import { type SteadyFigures, steadyFigures, steadyRateOf } from './steady-figures.js';
 
-export const CANNOT_WAIT = 'cannot wait';
+export const NO_ACK = 'no ack';
 
-/** Describes the hardware bottlenecks. They cap throughput whatever the acks and flush setting is, and so hide that setting's cost. */
-const CAPS: Readonly<Partial<Record<Limit, string>>> = {
-  network: 'filled the link',
-  disk: "used up the disk's throughput",
-  client: "used up the client's CPU",
-  node: "used up the nodes' CPU",
-};
-
-/** The records per second of a producer that does not wait, with one batch size. */
+/** The records per second of one producer that does not wait. */
 export interface Throughput extends Ranged {
-  readonly batch: string;
+  /** What tells this column's producer from the other's, such as `16 KiB batches`. */
+  readonly producer: string;
   readonly rates: readonly number[];
   readonly limitedBy: Limit | undefined;
 }
@@ -37,102 +31,118 @@ export interface SettingCost extends SteadyFigures {
   readonly settings: CellSettings;
   /** One write's median latency in each round. Undefined for acks=0, which has nothing to wait for. */
   readonly write: Ranged | undefined;
-  /** The throughput with the run's large batches, followed by the throughput with small batches if that was measured. */
+  /** One for each of `SafetyCosts.columns`. */
   readonly throughputs: readonly Throughput[];
 }
 
-export interface SafetyCosts extends Pick<Ranking, 'emulated'> {
+export interface SafetyCosts {
   /** The safest setting is the first. */
   readonly rows: readonly SettingCost[];
+  /** The loads of the throughput columns: large batches, and then the Java client's if that was measured. */
+  readonly columns: readonly Ranking[];
 }
 
 /** Undefined if the run did not rank its settings. */
 export function safetyCosts(result: Report): SafetyCosts | undefined {
-  const rankings = rankingsIn(result, 'pipelined', 'small-batches');
-  if (rankings[0] === undefined) return undefined;
-  const rows = rankings[0].rows.map(
+  const columns = rankingsIn(result, 'pipelined', 'small-batches');
+  if (columns[0] === undefined) return undefined;
+  const rows = columns[0].rows.map(
     ({ settings }, i): SettingCost => ({
       settings,
       ...steadyFigures(measured(result, 'steady', settings)),
       write: rangedTime(valuesOf(measured(result, 'one-write', settings), 'p50Ms')),
-      throughputs: rankings.map(({ rows }) => throughputOf(rows[i]!)),
+      throughputs: columns.map((column) => {
+        const { rates, limitedBy } = column.rows[i]!;
+        return { ...rangedRate(rates), rates, limitedBy, producer: producerName(column, columns) };
+      }),
     }),
   );
-  return { ...rankings[0], rows };
+  return { rows, columns };
 }
 
-function throughputOf({ rates, settings, limitedBy }: RankedSetting): Throughput {
-  return { ...rangedRate(rates), rates, batch: batchSizeText(settings), limitedBy };
+/** A column is named after its batch size, unless that is the row's own. */
+function producerName({ subject, rows }: Ranking, columns: readonly Ranking[]): string {
+  const { settings } = rows[0]!;
+  const hasOwnSize = new Set(columns.map((one) => one.rows[0]!.settings.batch)).size === columns.length;
+  if (hasOwnSize) return settings.batch === 'record' ? 'no batching' : `${batchSizeText(settings)} batches`;
+  return subject === 'pipelined' ? 'the first load' : 'the second load';
 }
 
-export function safetyNote(result: Report, { emulated, rows }: SafetyCosts): string {
+/** Describes the producer of a throughput column. Whatever a row lists is left out. */
+function producerText(column: Ranking, { columns }: SafetyCosts): string {
+  const rows = column.rows.map(({ settings }) => settings);
+  const first = rows[0]!;
+  const { partitions = 1, lingerMs = 0, client, environment } = first;
+  const isListed = (name: string): boolean => listedSettings(rows).some((one) => one.name === name);
+  const hasJavaRules = client === 'java' || environment === 'kafka';
+  const name = producerName(column, columns);
+  const windows = new Set(rows.map((row) => rankedWindow({ ...column, settings: rows }, row)));
+  const inFlight =
+    windows.size > 1
+      ? `up to ${BATCHES_IN_FLIGHT} batches in flight per partition`
+      : `up to ${whole([...windows][0]!)} records in flight`;
+  const facts = [
+    hasJavaRules ? "a producer with the rules of Kafka's Java client" : "Varve's own producer",
+    !isListed('partitions') && `${partitions} partition${partitions === 1 ? '' : 's'}`,
+    !isListed('batch') && !name.includes('batch') && `batches of ${batchSizeText(first)}`,
+    !isListed('lingerMs') && `linger.ms=${lingerMs}`,
+    hasJavaRules ? `${BATCHES_IN_FLIGHT} requests in flight per broker` : inFlight,
+  ];
+  return `${name[0]!.toUpperCase()}${name.slice(1)}: ${facts.filter(Boolean).join(', ')}.`;
+}
+
+/** The note under the main table, with a line for each subject. */
+export function safetyNote(result: Report, costs: SafetyCosts): string {
+  const settings = costs.rows.map((row) => row.settings);
+  return `${speedNote(result, costs)}\n${lossNote(result, settings)}`.trim();
+}
+
+/** Describes the rows' settings, the loads and the environment. */
+export function speedNote(result: Report, costs: SafetyCosts): string {
+  const { rows, columns } = costs;
   const settings = rows.map((row) => row.settings);
-  const { recordBytes, environment } = settings[0]!;
-  const counts = under(result, 'steady').flatMap((one) => valuesOf(one, 'records'));
-  const method = [
-    `${roundsText(rows[0]!.throughputs[0]!.rates.length)}. Rates count replicated records.`,
-    limitNote(rows.flatMap((row) => row.throughputs)),
-    counts.length > 0 && `Each p99 is of ${whole(Math.min(...counts))} records or more, from when they were due.`,
-  ];
+  const rate = steadyRateOf(result);
+  const steady = rate === undefined ? '' : ` At ${whole(rate)} records/s: it is paced, and a consumer reads.`;
+  const firstProducer = rows[0]!.throughputs[0]!.producer;
   const lines = [
-    `Records of ${bytes(recordBytes)}.${emulated ? ` Emulated: ${hardwareText(environment, emulated)}.` : ''}`,
-    method.filter(Boolean).join(' '),
-    lossNote(result, settings),
+    equalSettingsText(result.plan, settings),
+    flushText(settings),
+    ...columns.map((column) => producerText(column, costs)),
+    `Records/s are at full speed, and count replicated records. ${limitNote(rows.flatMap((row) => row.throughputs))}`,
+    `The p50s${shownFaults(result).length > 0 ? ' and losses' : ''} use the producer of "${firstProducer}". One write: it waits for each ack.${steady}`,
+    `${roundsText(columns[0]!.rows[0]!.rates.length)}. ${environmentText(result, settings)}`,
   ];
-  return lines.join('\n').trim();
+  return lines
+    .filter(Boolean)
+    .map((line) => line.trim())
+    .join('\n');
 }
 
-/**
- * What the safest setting cost against the weakest one that still acknowledges, and what acks alone cost the producer and the consumer.
- * Empty if the run has no two such settings.
- */
-export function costSentence({ rows, emulated }: SafetyCosts): string {
-  const safe = rows[0]!;
-  const weak = rows.findLast(({ settings }) => settings.acks !== 0);
-  if (weak === undefined || weak === safe) return '';
-  const committed = rows.find(({ settings }) => settings.acks === 'all' && settings.flush === weak.settings.flush);
-  const ofAcks = [
-    committed && committed !== safe && committed !== weak && `${timeCost(committed.write!, weak.write!)} per write`,
-    committed?.consumerP50 &&
-      committed !== weak &&
-      `${timeCost(committed.consumerP50, weak.consumerP50!)} until a consumer had it (p50)`,
-  ].filter(Boolean);
-  const ofRates = safe.throughputs.map((one, i) => rateCost(one, weak.throughputs[i]!)).reverse();
-  return (
-    `Compared with ${nameOf(weak.settings)}${emulated ? ', on emulated hardware' : ''}, safety cost ${timeCost(safe.write!, weak.write!)} per write ` +
-    `for a producer that waits. For one that does not, it cost ${ofRates.join(', and ')}.` +
-    (ofAcks.length === 0 ? '' : ` acks=all alone cost ${ofAcks.join(', and ')}.`)
-  );
+const FLUSH_MEANINGS: Readonly<Record<CellSettings['flush'], string>> = {
+  sync: 'before it acknowledges (sync, as flush.messages=1)',
+  async: 'within 50 ms (async)',
+  none: "with no deadline (none, as Kafka's default)",
+};
+
+function flushText(rows: readonly CellSettings[]): string {
+  if (rows[0]!.environment === 'kafka') return '';
+  return `flush: a broker fsyncs ${[...new Set(rows.map(({ flush }) => FLUSH_MEANINGS[flush]))].join(', or ')}.`;
 }
 
-function nameOf({ acks, flush, environment }: CellSettings): string {
-  if (environment === 'kafka') return `acks=${acks}`;
-  return flush === 'none' ? `acks=${acks} without fsync` : `acks=${acks} and flush=${flush}`;
-}
-
-function timeCost(safe: Ranged, weak: Ranged): string {
-  const saved = extraTime(weak, safe);
-  return extraTime(safe, weak) ?? (saved ? `${saved} less` : 'no measurable time');
-}
-
-/** A limit that capped the weaker setting makes the cost look smaller than it is, so the sentence names it. */
-function rateCost(safe: Throughput, weak: Throughput): string {
-  const cap = weak.limitedBy && CAPS[weak.limitedBy];
-  const who = safe.limitedBy === weak.limitedBy ? 'both' : 'the weaker';
-  const batches = safe.batch === '1 record' ? 'without batches' : `with ${safe.batch} batches`;
-  return `${shareLost(safe.rates, weak.rates)} ${batches}${cap ? ` (${who} ${cap})` : ''}`;
-}
-
-/** This follows the ranking, so that it agrees with the JSON. */
-function shareLost(safe: readonly number[], weak: readonly number[]): string {
-  const verdict = compareRates(safe, weak);
-  if (verdict === 'undecided') return 'a share of throughput too noisy to tell';
-  const percents = safe.map((rate, round) => 100 * (1 - rate / weak[round]!));
-  if (verdict === 'same') {
-    const most = Math.ceil(Math.max(...percents));
-    return most > 0 ? `at most ${most}\u00a0% of the throughput` : 'no throughput';
-  }
-  return percents[0]! > 0 ? `${spanText(percents, whole)}\u00a0% of the throughput` : 'no throughput';
+/** Names where the rows were measured, and the flag for the other place. */
+function environmentText({ plan }: Report, rows: readonly CellSettings[]): string {
+  const names = [...new Set(rows.map(({ environment = 'local' }) => environment))];
+  if (names[0] === 'kafka' || names[0] === 'broker') return 'Measured on your cluster.';
+  const places = names.map((name) => {
+    const emulated = plan.environments?.find((one) => one.name === name)?.emulated;
+    const place = emulated
+      ? `on emulated hardware, ${hardwareText(name, emulated)}`
+      : "on this machine's disk and loopback";
+    return names.length > 1 ? `${place} ("${name}")` : place;
+  });
+  const other =
+    names[0] === 'local' ? '--environment cloud emulates three zones' : '--environment local uses the real disk';
+  return `Measured ${places.join(', and ')}${names.length > 1 || names[0] === 'custom' ? '' : `; ${other}`}.`;
 }
 
 /** What the safest setting, acks=1 and a missing fsync lost, in a run that kept its guarantees. */
@@ -147,14 +157,13 @@ export function riskSentences(result: Report, { rows }: SafetyCosts): string {
     shownFaults(result)
       .map((fault) => lossWith({}, fault).atRate)
       .find(Boolean) ?? '';
-  const offline = wasOffline ? ', and was offline until an operator accepted that' : '';
+  const offline = wasOffline ? ', and the partition was offline until an operator accepted that' : '';
   const sentences = [
-    isSafe && faultsOf(result, safe).length > 0 && `The safe setting lost nothing${atRate}.`,
+    isSafe && faultsOf(result, safe).length > 0 && `acks=all with flush=sync lost nothing${atRate}.`,
     isolated
-      ? `acks=1 lost ${milliseconds(isolated.spanMs)}\u00a0ms of writes to an isolated leader.`
-      : 'acks=1 can lose whatever a failing leader has not replicated.',
-    unflushed &&
-      `Without fsync, even acks=${safe.acks} lost ${milliseconds(unflushed.spanMs)}\u00a0ms in a power cut of all nodes${offline}.`,
+      ? 'acks=1 lost what the leader acknowledged while it was isolated, so a longer isolation loses more.'
+      : (leaderOnly || !result.plan.mainTableOnly) && 'acks=1 can lose whatever a failing leader has not replicated.',
+    unflushed && `With flush=none, even acks=${safe.acks} lost records in a power cut of all brokers${offline}.`,
   ];
   return sentences.filter(Boolean).join(' ');
 }

@@ -1,12 +1,13 @@
 /** The latencies at a fixed rate: until a record is acknowledged and until a consumer has it, also with one slow follower. */
 import { whole } from '../../harness/report/format.js';
-import { type CellSettings, cellName, durabilityName } from '../plan/plan.js';
+import { type CellSettings, cellName } from '../plan/plan.js';
 import { type SettingMeasurement, valuesOf } from '../result/measurement.js';
 import { measured, type Report, under } from './figures.js';
 import type { TextTable } from './loss-tables.js';
 import { extraTime, type Ranged, rangedTime } from './ranges.js';
+import { listedSettings, rowLabel } from './row-settings.js';
 
-const KAFKA_WAITS = 'On Kafka, acks=all waits for no fsync';
+const KAFKA_WAITS = 'On Kafka, acks=all waits for all in-sync replicas';
 
 /** A figure is undefined if it was not measured. */
 export interface SteadyFigures {
@@ -57,11 +58,11 @@ export function kafkaSentence(result: Report): string {
     .filter(({ settings }) => settings.flush === 'none')
     .map(({ slow }) => slow.ackP99!);
   if (majority === undefined || all === undefined)
-    return `${KAFKA_WAITS} unless the topic has flush.messages=1, but for all in-sync replicas.`;
+    return `${KAFKA_WAITS}, and for an fsync only with flush.messages=1.`;
   const found = extraTime(all, majority)
-    ? `Varve had a p99 of ${all.text} when it waited for all, and ${majority.text} for a majority`
+    ? `Varve's p99 until the ack was ${all.text} when it waited for all three, and ${majority.text} for a majority (flush=none)`
     : "this run cannot tell that p99 from a majority's";
-  return `${KAFKA_WAITS}, but for all in-sync replicas. With a follower ${followerDelayMs(result)}\u00a0ms slower, ${found}.`;
+  return `${KAFKA_WAITS}. With one follower ${followerDelayMs(result)}\u00a0ms slower, ${found}.`;
 }
 
 export function slowFollowerNote(result: Report): string {
@@ -79,23 +80,27 @@ function figureCells({ ackP50, ackP99, consumerP50, consumerP99 }: SteadyFigures
 
 /** The details of the steady loads. */
 export function steadyTables(result: Report): TextTable[] {
+  const { oneChange, mainTableOnly } = result.plan;
   const loads = under(result, 'steady').filter(
-    ({ rounds, settings }) => rounds.length > 0 && settings.minInSyncReplicas === undefined,
+    ({ rounds, settings }) => rounds.length > 0 && (mainTableOnly || settings.minInSyncReplicas === undefined),
   );
   if (loads.length === 0) return [];
   const at = `at ${whole(steadyRateOf(result)!)} records/s`;
   const method = 'From when a record was due. A range spans all rounds.';
-  const nameOf = result.plan.oneChange ? durabilityName : cellName;
+  const listed = listedSettings(loads.map(({ settings }) => settings));
+  const nameOf = (row: CellSettings): string => (oneChange ? rowLabel(listed, row) : cellName(row));
+  // The rounds of a short run have too few records to rank a p99, unless a slow follower sets it.
+  const shown = (cells: readonly string[]): string[] => cells.filter((_, i) => !oneChange || i % 2 === 0);
   const bySetting = {
     title: `Latency ${at}`,
-    head: ['setting', ...FIGURES_HEAD],
-    rows: loads.map((one) => [nameOf(one.settings), ...figureCells(steadyFigures(one))]),
+    head: ['setting', ...shown(FIGURES_HEAD)],
+    rows: loads.map((one) => [nameOf(one.settings), ...shown(figureCells(steadyFigures(one)))]),
     leftColumns: 1,
     note: `${method} A consumer gets only committed records, whatever the producer's acks.`,
   };
   if (followerDelayMs(result) === undefined) return [bySetting];
   const rows = slowFollowerRows(result).flatMap(({ settings, waitsFor, healthy, slow }) => [
-    [waitsFor, settings.flush, 'healthy', ...figureCells(healthy)],
+    [waitsFor, settings.flush, 'healthy', ...figureCells({ ...healthy, ackP99: undefined, consumerP99: undefined })],
     [waitsFor, settings.flush, 'slow', ...figureCells(slow)],
   ]);
   const head = ['acks=all\nwaits for', 'flush', 'follower', ...FIGURES_HEAD];

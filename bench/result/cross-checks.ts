@@ -13,9 +13,11 @@ const COMPUTED_TOLERANCE = 0.15;
 /** The most uncompressed records per second that the nodes' links can carry. */
 export function linkCapacity(
   { linkMbps }: Limits,
-  { replicas = NODES, partitions = 1, recordBytes }: CellSettings,
+  { replicas = NODES, partitions = 1, recordBytes, farReplicaMs }: CellSettings,
+  nodes = NODES,
 ): number {
-  const copies = Math.max((replicas - 1) / Math.min(partitions, NODES), replicas / NODES, 1 / partitions);
+  const leaders = Math.min(partitions, farReplicaMs === undefined ? nodes : nodes - 1);
+  const copies = Math.max((replicas - 1) / leaders, replicas / nodes, 1 / partitions);
   return (1e6 * (linkMbps || Infinity)) / (8 * copies * recordBytes);
 }
 
@@ -31,9 +33,9 @@ export function impossibleFigures({
     const limits = limitsOf(settings);
     const { acks, flush, replicas = NODES, recordBytes } = settings;
     // An acknowledgement needs only a majority of the disks.
-    const diskShare = acks === 'all' && flush === 'sync' ? (Math.floor(replicas / 2) + 1) / NODES : 0;
+    const diskShare = acks === 'all' && flush === 'sync' ? (Math.floor(replicas / 2) + 1) / (plan.nodes ?? NODES) : 0;
     const diskCapacity = (2 ** 20 * (limits.diskMiBps || Infinity)) / (diskShare * recordBytes);
-    const capacity = Math.min(linkCapacity(limits, settings), diskCapacity);
+    const capacity = Math.min(linkCapacity(limits, settings, plan.nodes), diskCapacity);
     return rounds
       .filter((one) => one.recordsPerSecond > LIMIT_TOLERANCE * capacity * one.compressionRatio)
       .map(

@@ -38,8 +38,8 @@ export class Findings {
   rankings: Ranking[] = [];
   /** The rounds that `rankings` is computed from, by load and setting. */
   rankingRounds: Record<string, RankingRound[]> = {};
-  /** The duration of the longest round of the rankings. */
-  rankingRoundSeconds = 0;
+  /** The share of the CPU that other programs used in each measurement so far, of any load. */
+  othersCpuPercents: number[] = [];
   /** The encoded latency histogram of each setting's single writer, over its rounds so far. */
   writerLatencies: Record<string, string> = {};
   /** One result per injected fault and setting. */
@@ -55,6 +55,13 @@ export class Findings {
   strikesDone = 0;
   /** Loads started so far; each gets distinct records. */
   loads = 0;
+
+  /** @returns a function that discards the single producer's figures that are measured from now on. Failures and warnings stay */
+  markSpeeds(): () => void {
+    const { lightLoads, rankings, rankingRounds, writerLatencies } = this;
+    const marked = structuredClone({ lightLoads, rankings, rankingRounds, writerLatencies });
+    return () => void Object.assign(this, marked);
+  }
 
   addFloor(floor: FloorKind, round: FloorResult['rounds'][number]): void {
     const same = this.floors.find(({ rounds: _, ...kind }) => isDeepStrictEqual(kind, floor));
@@ -92,6 +99,8 @@ export interface UnfinishedRun {
   readonly command: string;
   /** Absolute path of `--dir`, kept because another disk would give different results. */
   readonly dir?: string;
+  /** The files that an interrupt has left partial, by the name of their flag. */
+  readonly outputs?: readonly Readonly<Partial<Record<string, string>>>[];
   readonly plan: BenchPlan;
   readonly environment: Environment;
   readonly findings: Findings;

@@ -64,6 +64,17 @@ export function rank({ settings, ...plan }: RankingPlan, rounds: readonly (reado
   return { ...plan, rows };
 }
 
+/**
+ * Whether a further round can decide a row that is undecided. It can move the medians apart, but it cannot undo a round that had the
+ * opposite order.
+ */
+export function canBeDecided({ rows }: Ranking): boolean {
+  return rows.some(({ verdict, like, rates }) => {
+    if (verdict !== 'undecided') return false;
+    return new Set(rates.map((rate, round) => rate > rows[like!]!.rates[round]!)).size === 1;
+  });
+}
+
 export function compareRates(rates: readonly number[], others: readonly number[]): RankedSetting['verdict'] {
   const ratio = median(rates) / median(others);
   const isSame = (one: number): boolean => Math.max(one, 1 / one) < RANKED_BEYOND;

@@ -36,23 +36,35 @@ export interface MarkNotes {
   readonly warnings: readonly string[];
 }
 
+/** Says how busy other programs kept the machine. @param percents their share of the CPU in each measurement */
+function othersText(percents: readonly number[]): string {
+  const busy = percents.filter((percent) => percent > OTHERS_PERCENT);
+  return `other programs used ${Math.round(median(busy))} % of the CPU (median) in ${busy.length} of ${percents.length} measurements`;
+}
+
+/** Why these measurements are invalid, if other programs disturbed most of them. */
+export function busyProblem(percents: readonly number[]): string | undefined {
+  const isBusy = 2 * percents.filter((percent) => percent > OTHERS_PERCENT).length > percents.length;
+  return isBusy ? `${othersText(percents)}: repeat the run on an idle machine` : undefined;
+}
+
 export function notesOnMarks(cells: readonly Pick<CellResult, 'rounds'>[]): MarkNotes {
   const rounds = cells.flatMap((cell) => cell.rounds);
   const marked = (mark: RoundMark) => rounds.filter(({ marks }) => marks?.includes(mark));
   const [slow, busy] = [marked('slow disk'), marked('busy machine')];
-  const taken = busy.map(({ othersCpuPercent = 0 }) => othersCpuPercent);
-  const percent = busy.length === 0 ? 0 : Math.round(median(taken));
-  const others = `other programs used ${percent} % of the CPU (median) in ${busy.length} of ${rounds.length} measurements`;
-  const isBusy = 2 * busy.length > rounds.length;
+  const percents = rounds.map(({ othersCpuPercent = 0 }) => othersCpuPercent);
+  const problem = busyProblem(percents);
   return {
-    problems: isBusy ? [`${others}: repeat the run on an idle machine`] : [],
+    problems: problem === undefined ? [] : [problem],
     warnings: [
       ...(slow.length === 0
         ? []
         : [
             `fsync latency was over ${SLOW_DISK} times its median in ${slow.length} of ${rounds.length} measurements, which are excluded if the setting has other rounds`,
           ]),
-      ...(busy.length === 0 || isBusy ? [] : [`${others}, which are excluded if the setting has other rounds`]),
+      ...(busy.length === 0 || problem
+        ? []
+        : [`${othersText(percents)}, which are excluded if the setting has other rounds`]),
     ],
   };
 }

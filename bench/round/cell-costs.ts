@@ -10,7 +10,7 @@ import type { NodeStatus } from '../../src/cluster/status.js';
 import { REMEMBERED_BATCHES } from '../../src/log/compaction/producer-batches.js';
 import type { BenchCluster, LeaderCounters } from '../cluster/cluster.js';
 import { busyMs } from '../machine/free-cores.js';
-import type { BenchPlan, CellSettings } from '../plan/plan.js';
+import { type BenchPlan, type CellSettings, isIdempotent } from '../plan/plan.js';
 import { linkCapacity } from '../result/cross-checks.js';
 import type { CellRound, Limit, ProcessFigures, RecordCosts, SyncFigures } from '../result/result.js';
 
@@ -119,9 +119,10 @@ export function limitOf(
  */
 export function producerLimit(
   { environments, window }: Pick<BenchPlan, 'environments' | 'window'>,
-  { acks, flush, environment, partitions = 1, recordBytes }: CellSettings,
+  cell: CellSettings,
   measured: Pick<CellRound, 'recordsPerSecond' | 'limitedBy' | 'processes' | 'recordsPerBatch' | 'writtenPerByte'>,
 ): Limit | undefined {
+  const { acks, flush, environment, partitions = 1, recordBytes, client } = cell;
   const { recordsPerSecond, limitedBy, processes, recordsPerBatch = 1, writtenPerByte } = measured;
   if (limitedBy === 'network' || processes === undefined || isCpuSaturated(processes)) return limitedBy;
   const { diskMiBps } = environments?.find(({ name }) => name === environment)?.emulated ?? {};
@@ -132,7 +133,7 @@ export function producerLimit(
   // Records that do not fit in the in-flight batches wait in the producer. If the window leaves room for at most one batch of waiting
   // records, the window is the tighter limit.
   const batchedRecords = (REMEMBERED_BATCHES * partitions + 1) * recordsPerBatch;
-  return acks === 'all' && batchedRecords < window ? 'batches' : 'window';
+  return (isIdempotent(cell) || client === 'java') && batchedRecords < window ? 'batches' : 'window';
 }
 
 /** Whether one process filled a core, or all of them the machine. */
@@ -142,9 +143,9 @@ export function isCpuSaturated(processes: Busy, cores = availableParallelism()):
 }
 
 /** Whether the leaders' emulated links were saturated. @param rate records per second ÷ their compression ratio */
-export function isLinkFull({ environments }: BenchPlan, cell: CellSettings, rate: number): boolean {
+export function isLinkFull({ environments, nodes }: BenchPlan, cell: CellSettings, rate: number): boolean {
   const limits = environments?.find(({ name }) => name === cell.environment)?.emulated ?? {};
-  return (100 * rate) / linkCapacity(limits, cell) >= SATURATED_PERCENT;
+  return (100 * rate) / linkCapacity(limits, cell, nodes) >= SATURATED_PERCENT;
 }
 
 /**

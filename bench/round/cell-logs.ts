@@ -9,6 +9,8 @@ import type { Deliveries } from '../load/deliveries.js';
 import { type SentRun, type Verification, Verifier } from '../load/verify.js';
 import { TailConsumer } from './tail-consumer.js';
 
+const PARALLEL_READS = 12;
+
 export interface Settled {
   readonly records: number;
   readonly atMs: number;
@@ -66,6 +68,17 @@ export class CellLogs {
     return { records: sum([...this.#ends]) - sum([...this.#starts]), atMs: performance.now() };
   }
 
+  /**
+   * As `settle`, but without the time that its own requests take, which on a long link is several round trips. A second call measures
+   * that time, since it has nothing to wait for.
+   */
+  async settleExactly(load: Pick<Clients, 'ledger' | 'errors'>): Promise<Settled> {
+    const drainedAtMs = performance.now();
+    const { records, atMs } = await this.settle(load);
+    const askingMs = (await this.settle(load)).atMs - atMs;
+    return { records, atMs: Math.max(drainedAtMs, atMs - askingMs) };
+  }
+
   /** Compares every stored record with what was sent, unless the consumer has done so. */
   async readBack(
     source: RecordSource,
@@ -93,11 +106,15 @@ export class CellLogs {
 
   async #readAll(run: SentRun): Promise<Verifier> {
     const verifier = new Verifier([run], this.#starts[0] as number);
-    for (const [partition, start] of this.#starts.entries()) {
-      verifier.beginLog(partition, start);
-      const take = (batches: readonly Buffer[]): void => verifier.addBatches(batches, partition);
-      await this.#cluster.readBatches(this.topic, start, this.#ends[partition] as number, take, partition);
-    }
+    const unread = this.#starts.entries();
+    const read = async (): Promise<void> => {
+      for (const [partition, start] of unread) {
+        verifier.beginLog(partition, start);
+        const take = (batches: readonly Buffer[]): void => verifier.addBatches(batches, partition);
+        await this.#cluster.readBatches(this.topic, start, this.#ends[partition] as number, take, partition);
+      }
+    };
+    await Promise.all(Array.from({ length: PARALLEL_READS }, read));
     return verifier;
   }
 

@@ -2,9 +2,10 @@
 import type hdr from 'hdr-histogram-js';
 import { invariant } from '../../src/errors/errors.js';
 import { CostMeter, costsBetween, costsPerRecord, isLinkFull } from './cell-costs.js';
-import { CellLogs, type Settled } from './cell-logs.js';
+import { CellLogs } from './cell-logs.js';
 import { bufferBytesFor } from '../clients/cell-producer.js';
 import type { OfferedRate } from '../load/arrivals.js';
+import type { KafkaClient } from '../remote/kafka-client.js';
 import type { RemoteCluster } from '../remote/remote-cluster.js';
 import { ClientProcesses } from '../clients/client-processes.js';
 import { type Clients, LocalClients, type Target } from '../clients/clients.js';
@@ -21,6 +22,12 @@ import { syncFileSystem } from '../machine/yardstick.js';
 
 /** A client whose event loop is busy for this share of the time limits the rate. */
 const CLIENT_BUSY = 0.8;
+/** How much of a load at a fixed rate may be in flight to an existing cluster. */
+const BACKLOG_SECONDS = 10;
+/** On a slow cluster, acks=0 is offered this multiple of the rate that was shown. It is raised while the cluster takes `PACE_REACHED` of it. */
+const PACE_FACTOR = 2;
+const PACE_REACHED = 0.7;
+const PACE_BACKLOG_MS = 100;
 
 export type MeasuredCell = Omit<CellRound, 'round' | 'yardstickMs' | 'ratioToFloor'> & {
   /** Describes the violated guarantee, if any. */
@@ -35,19 +42,30 @@ export type MeasuredCell = Omit<CellRound, 'round' | 'yardstickMs' | 'ratioToFlo
   readonly leaderChanged: boolean;
 };
 
-/** @param library the entry point of the build whose Producer sends the load. Default: this build */
+/** Who sends a load to the benchmark's own nodes. */
+export interface Sender {
+  /** The entry point of the build whose Producer sends the load. Default: this build. */
+  readonly library?: string | undefined;
+  /** A client of the nodes' Kafka listeners, which a cell with Java's rules needs. */
+  readonly kafka?: KafkaClient | undefined;
+}
+
 export async function measureCell(
   cluster: BenchCluster,
   plan: BenchPlan,
   cell: CellSettings,
   source: RecordSource,
-  library?: string,
+  { library, kafka }: Sender = {},
 ): Promise<MeasuredCell> {
   const logs = await CellLogs.of(cluster, cell, await cluster.topicFor({ ...cell, retentionMs: plan.retentionMs }));
   const cleanUp = await cleanUpOf(logs, plan);
   const deliveries = plan.consumer ? new Deliveries() : undefined;
   const { topic } = logs;
-  const target = { kind: 'cell', cell, topic, brokers: cluster.brokers, library } as const;
+  invariant(cell.client === undefined || kafka !== undefined, "Java's rules need the nodes' Kafka listeners");
+  const target: Target =
+    cell.client === 'java'
+      ? { kind: 'custom', open: () => kafka!.producer(cell, topic) }
+      : { kind: 'cell', cell, topic, brokers: cluster.bootstrap, library };
   const [begun, writtenBefore] = [await cluster.counters(topic), cluster.deviceBytes()];
   const load = await openClients(plan, target, source, cell.producers, deliveries);
   const beganMs = performance.now();
@@ -60,8 +78,7 @@ export async function measureCell(
     const momentAfter = await meter.moment(cluster, topic, await load.figures());
     const [before, after] = [momentBefore.leader, momentAfter.leader];
     await drained(load);
-    const settled = await logs.settle(load);
-    const recordsPerSecond = rateOf(plan, cell, measured, beganMs, settled);
+    const recordsPerSecond = await rateOf(plan, cell, { logs, load, measured, beganMs });
     const ended = await cluster.counters(topic);
     // The disk is synced while the CPU verifies the records.
     const [{ verification, compressionRatio, recordsPerBatch }] = await Promise.all([
@@ -107,12 +124,43 @@ export async function measureCell(
   }
 }
 
-/** Like `measureCell`, for a remote cluster, with only the figures that a client can observe. @throws ByteCapReached */
+/**
+ * Like `measureCell`, for a remote cluster, with only the figures that a client can observe. The load is sized by what the cluster has shown.
+ * @param nextSource the records of each attempt
+ * @throws ByteCapReached
+ */
 export async function measureRemote(
+  cluster: RemoteCluster,
+  given: BenchPlan,
+  cell: CellSettings,
+  nextSource: () => RecordSource,
+): Promise<MeasuredCell> {
+  const topic = await cluster.topicFor({ ...cell, retentionMs: given.retentionMs });
+  const bytesPerSlot = (cell.producers ?? given.producers) * cell.recordBytes;
+  // At a fixed rate, the rate sizes the load, and the window only bounds the backlog of a cluster that falls behind.
+  const wantedBytes = bytesPerSlot * given.window;
+  const dueBytes = (given.ratePerSecond ?? Infinity) * cell.recordBytes * BACKLOG_SECONDS;
+  const bytes = await cluster.capacity.inFlightBytes(
+    topic,
+    Math.min(wantedBytes, dueBytes),
+    cell.compression !== 'none',
+  );
+  const plan = { ...given, window: Math.max(1, Math.floor(bytes / bytesPerSlot)) };
+  const isUnbounded = cell.acks === 0 && plan.ratePerSecond === undefined;
+  const slowRate = isUnbounded ? await cluster.capacity.slowBytesPerSecond(topic) : undefined;
+  if (slowRate === undefined) return loadRemote(cluster, plan, cell, nextSource(), offeredRateOf(plan));
+  for (let perSecond = (PACE_FACTOR * slowRate) / cell.recordBytes; ; perSecond *= PACE_FACTOR) {
+    const measured = await loadRemote(cluster, plan, cell, nextSource(), { perSecond, backlogMsMax: PACE_BACKLOG_MS });
+    if (measured.recordsPerSecond < PACE_REACHED * perSecond || measured.fault !== undefined) return measured;
+  }
+}
+
+async function loadRemote(
   cluster: RemoteCluster,
   plan: BenchPlan,
   cell: CellSettings,
   source: RecordSource,
+  rate: OfferedRate | undefined,
 ): Promise<MeasuredCell> {
   const logs = await CellLogs.of(
     cluster.client,
@@ -124,7 +172,7 @@ export async function measureRemote(
   const open = () => cluster.producer(cell, logs.topic, bufferBytesFor(plan.window, source.maxRecordBytes));
   const producers = await Promise.all(Array.from({ length: cell.producers ?? plan.producers }, open));
   const beganMs = performance.now();
-  const load = new Load(producers, source, plan.window, offeredRateOf(plan), deliveries);
+  const load = new Load(producers, source, plan.window, rate, deliveries);
   try {
     if (deliveries) await cluster.stopped.or(logs.consume(source, load, deliveries));
     await cluster.stopped.or(load.warmUp(plan.warmUpSeconds * 1000));
@@ -133,7 +181,7 @@ export async function measureRemote(
     const isClientBusy = performance.eventLoopUtilization(loop).utilization >= CLIENT_BUSY;
     await cluster.stopped.or(drained(load));
     if (measured.records === 0 && load.firstError !== undefined) throw load.firstError;
-    const recordsPerSecond = rateOf(plan, cell, measured, beganMs, await logs.settle(load));
+    const recordsPerSecond = await rateOf(plan, cell, { logs, load, measured, beganMs });
     const { verification, compressionRatio, recordsPerBatch } = await logs.readBack(source, load);
     const retention = await cleanUp();
     return {
@@ -170,18 +218,30 @@ async function cleanUpOf(
   return async () => ({ deletedRecords: (await logs.deletedRecords()) - before });
 }
 
+interface DrainedLoad {
+  readonly logs: CellLogs;
+  readonly load: Pick<Clients, 'ledger' | 'errors' | 'firstAnswerAtMs'>;
+  readonly measured: Measured;
+  readonly beganMs: number;
+}
+
 /**
- * Computes throughput. With acks 0 or 1, or on an emulated link where one follower can starve the other,
- * acknowledgements can briefly outrun replication, and they can always outrun a consumer. In those cases, use all records ÷ the time
- * until they are fully replicated and consumed.
+ * Waits until a load's records are replicated, and computes its throughput. With acks 0 or 1, or on an emulated link where one follower can
+ * starve the other, acknowledgements can briefly outrun replication, and they can always outrun a consumer. In those cases, use all records
+ * ÷ the time until they are fully replicated and consumed.
  */
-function rateOf(
-  { consumer }: BenchPlan,
+async function rateOf(
+  { consumer, countsReplicated }: BenchPlan,
   { acks, environment }: CellSettings,
-  measured: Measured,
-  beganMs: number,
-  { records, atMs }: Settled,
-): number {
+  { logs, load, measured, beganMs }: DrainedLoad,
+): Promise<number> {
+  if (countsReplicated) {
+    const { records, atMs } = await logs.settleExactly(load);
+    // A producer that connects on its first send needs several round trips for that, and one more if it is idempotent.
+    const firstSentAtMs = (load.firstAnswerAtMs ?? beganMs) - latencyMs(measured.latency).p50Ms;
+    return (1000 * records) / (atMs - Math.max(beganMs, firstSentAtMs));
+  }
+  const { records, atMs } = await logs.settle(load);
   const canRunAhead = consumer || acks !== 'all' || environment === 'cloud' || environment === 'custom';
   return canRunAhead ? (1000 * records) / (atMs - beganMs) : measured.records / measured.seconds;
 }
@@ -216,7 +276,7 @@ function openClients(
 ): Promise<Clients> {
   const { window, processes = 1 } = plan;
   const shape = { producers, window, rate: offeredRateOf(plan) };
-  const count = Math.min(processes, producers);
+  const count = target.kind === 'custom' ? 1 : Math.min(processes, producers);
   if (count === 1) return LocalClients.open(target, source, shape, deliveries);
   invariant(deliveries === undefined, 'a consumer is timed only beside producers in its own process');
   return ClientProcesses.open(count, target, source, shape, plan);

@@ -5,16 +5,23 @@ import type { Progress, StepKinds } from '../../harness/report/progress.js';
 import { mean, median, PAIRS_MIN } from '../../harness/statistics.js';
 import { environmentLabel } from '../plan/environments.js';
 import { type LightLoad, lightLoadsOf, steadyRate } from '../plan/light-loads.js';
-import { type BenchPlan, type CellSettings, cellName, durabilityName, referencesOf } from '../plan/plan.js';
-import { isOfMainTable, RANKING_ROUNDS, type RankingPlan, rankingsOf, runningEnvironments } from '../plan/rankings.js';
+import { type BenchPlan, type CellSettings, cellName, durabilityName, referencesOf, windowOf } from '../plan/plan.js';
+import {
+  isOfMainTable,
+  RANKING_ROUNDS,
+  type RankingPlan,
+  rankedWindow,
+  rankingsOf,
+  runningEnvironments,
+} from '../plan/rankings.js';
 import { comparisonsOf, findSetting, isWide, type SettingComparison } from '../result/comparisons.js';
 import type { Findings } from '../result/findings.js';
-import { type RankingRound, rankMeasured } from '../result/rankings.js';
+import { canBeDecided, type RankingRound, rankMeasured } from '../result/rankings.js';
 import type { LightLoadResult } from '../result/result.js';
 import { latencyMs } from '../result/summary.js';
 import { producerLimit } from './cell-costs.js';
 import type { MeasuredCell } from './round.js';
-import { type Measure, measureSteady, noteFaults, steadySteps } from './steady-loads.js';
+import { type Measure, measureSteady, noteFaults, steadySteps, withProducers } from './steady-loads.js';
 
 /** The most rounds of the single-writer latency test, which outside the local environment repeats while a confidence interval is wide. */
 const LATENCY_ROUNDS_MAX = 5;
@@ -23,6 +30,13 @@ const LATENCY_ROUNDS_MAX = 5;
  * switches to direct flush, which can take a fifth off a shorter round.
  */
 const PIPELINED_ROUND_FACTOR = 1.5;
+/** The same for the rounds of small batches, and for those of a p50 at a fixed rate, which have thousands of samples sooner. */
+const BRIEF_ROUND_FACTOR = 0.75;
+/**
+ * A load lasts at least this many writes of the slowest row, one after the other. Behind a long link, a shorter one would consist of its
+ * start and its end.
+ */
+const WRITES_PER_ROUND = 10;
 const STEADY = 'timing a producer and a consumer';
 
 /** Estimated time to set up a ranking's measurement and to verify its records. */
@@ -31,7 +45,7 @@ const SETUP_SECONDS = 0.25;
 const STEP_NAMES: Readonly<Record<RankingPlan['subject'], string>> = {
   durability: 'timing a producer that waits for each record',
   pipelined: 'timing a producer that does not wait',
-  'small-batches': 'timing the same with small batches',
+  'small-batches': "timing a producer with Java's rules",
   batch: 'timing each batch size',
   compression: 'timing each codec',
 };
@@ -54,24 +68,32 @@ function isRanked(plan: BenchPlan, { settings }: LightLoad): boolean {
 /** The length of one measurement. These loads vary little, so a short run gains more from further rounds than from longer ones. */
 function secondsOf({ oneChange, seconds }: BenchPlan, subject?: RankingPlan['subject']): number {
   if (subject === 'pipelined') return PIPELINED_ROUND_FACTOR * seconds;
+  if (subject === 'small-batches') return BRIEF_ROUND_FACTOR * seconds;
   return oneChange ? seconds / 2 : seconds;
+}
+
+function steadySeconds({ oneChange, seconds }: BenchPlan): number {
+  return oneChange ? BRIEF_ROUND_FACTOR * seconds : seconds;
 }
 
 function lightsOf(plan: BenchPlan, kind: LightLoad['load']): LightLoad[] {
   return lightLoadsOf(plan).filter(({ load }) => load === kind);
 }
 
+function stepSeconds(plan: BenchPlan, subject?: RankingPlan['subject']): number {
+  return secondsOf(plan, subject) + plan.warmUpSeconds + SETUP_SECONDS;
+}
+
 /** The steps that `SingleProducer` reports to the progress line. */
 export function singleProducerSteps(plan: BenchPlan): StepKinds {
-  const each = (subject?: RankingPlan['subject']): number =>
-    secondsOf(plan, subject) + plan.warmUpSeconds + SETUP_SECONDS;
+  const each = (subject?: RankingPlan['subject']): number => stepSeconds(plan, subject);
   const loads = rankingsOf(plan).map(({ subject, settings }) => [
     STEP_NAMES[subject],
-    { count: RANKING_ROUNDS.max, expectedSeconds: each(subject) * settings.length },
+    { count: RANKING_ROUNDS.min, expectedSeconds: each(subject) * settings.length },
   ]);
   return {
     light: { count: lightsOf(plan, 'one').filter((light) => !isRanked(plan, light)).length, expectedSeconds: each() },
-    [STEADY]: steadySteps(plan, lightsOf(plan, 'steady').length),
+    [STEADY]: steadySteps({ ...plan, seconds: steadySeconds(plan) }, lightsOf(plan, 'steady').length),
     ...Object.fromEntries(loads),
   };
 }
@@ -106,6 +128,21 @@ export class SingleProducer {
     for (const ranking of rankingsOf(this.#plan)) await this.#rankingRound(ranking, round);
   }
 
+  /** Measures further rounds of each ranking that they can decide. @param hasTime whether the run can afford that many more seconds */
+  async settleDoubts(hasTime: (seconds: number) => boolean): Promise<void> {
+    for (const ranking of rankingsOf(this.#plan).filter(({ subject }) => subject !== 'durability')) {
+      const seconds = ranking.settings.length * this.#longEnough(stepSeconds(this.#plan, ranking.subject));
+      const isInDoubt = (): boolean =>
+        this.#findings.rankings.some((one) => one.subject === ranking.subject && canBeDecided(one));
+      for (
+        let round = RANKING_ROUNDS.min + 1;
+        round <= RANKING_ROUNDS.max && isInDoubt() && hasTime(seconds);
+        round += 1
+      )
+        await this.#rankingRound(ranking, round);
+    }
+  }
+
   /**
    * Measures the latency with one record in flight, for the settings whose latency no ranking has measured.
    * @param hasTime whether the run can afford that many more seconds here
@@ -134,9 +171,11 @@ export class SingleProducer {
     const steady = this.#lights.filter(({ load }) => load === 'steady');
     if (steady.every((light) => this.#found(light) !== undefined)) return;
     const settings = steady.map((light) => light.settings);
-    const peaks = referencesOf(plan).flatMap((one) => findSetting(this.peaks(), one)?.recordsPerSecond ?? []);
-    const ratePerSecond = steadyRate(settings[0]!.recordBytes, Math.min(...peaks));
-    const loads = { plan, settings, ratePerSecond, kind: STEADY };
+    const sizing = plan.mainTableOnly ? settings : referencesOf(plan);
+    const peaks = sizing.flatMap((one) => findSetting(this.peaks(), one)?.recordsPerSecond ?? []);
+    const recordBytes = Math.max(...settings.map((one) => one.recordBytes));
+    const ratePerSecond = plan.ratePerSecond ?? steadyRate(recordBytes, Math.min(...peaks));
+    const loads = { plan: { ...plan, seconds: steadySeconds(plan) }, settings, ratePerSecond, kind: STEADY };
     for (const result of await measureSteady(loads, this.#measure, this.#findings, this.#progress)) this.#keep(result);
   }
 
@@ -154,11 +193,12 @@ export class SingleProducer {
   }
 
   async #rankingRound(ranking: RankingPlan, round: number): Promise<void> {
-    const { subject, window, settings } = ranking;
+    const { subject, settings } = ranking;
     const due = settings.filter((cell) => this.#roundsOf(ranking, cell).length < round);
     const name = `${STEP_NAMES[subject]}, round ${round}`;
     if (due.length > 0) this.#progress.begin(name);
     for (const cell of round % 2 === 1 ? due.toReversed() : due) {
+      const window = windowOf({ ...this.#plan, window: rankedWindow(ranking, cell) }, cell);
       const measured = await this.#load(`${cellName(cell)}, ${name}`, cell, window, subject);
       const light = findSetting(this.#writers, cell);
       if (subject === 'durability' && light !== undefined) this.#addLatency(light, measured);
@@ -235,9 +275,25 @@ export class SingleProducer {
     subject?: RankingPlan['subject'],
   ): Promise<MeasuredCell> {
     const environments = runningEnvironments(this.#plan);
-    const plan = { ...this.#plan, environments, seconds: secondsOf(this.#plan, subject), window };
-    const measured = await this.#measure(plan, { ...cell, producers: 1 });
+    // A question's --rate belongs to its steady load alone.
+    const { ratePerSecond: _, ...closedLoop } = this.#plan;
+    const usualSeconds = secondsOf(this.#plan, subject);
+    const isThroughput = subject !== undefined && subject !== 'durability';
+    const timing = isThroughput
+      ? { seconds: this.#longEnough(usualSeconds), countsReplicated: true }
+      : { seconds: usualSeconds };
+    const measured = await this.#measure(
+      { ...closedLoop, ...timing, environments, window },
+      withProducers(this.#plan, cell),
+    );
     noteFaults(name, measured, this.#findings);
     return measured;
+  }
+
+  /** Extends a round by what the first round of single writes has shown, so that all rows and all later rounds get the same length. */
+  #longEnough(seconds: number): number {
+    if (!this.#plan.oneChange) return seconds;
+    const writesMs = this.#findings.lightLoads.flatMap(({ roundsP50Ms }) => roundsP50Ms?.[0] ?? []);
+    return Math.max(seconds, (WRITES_PER_ROUND * Math.max(0, ...writesMs)) / 1000);
   }
 }

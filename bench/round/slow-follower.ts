@@ -1,24 +1,22 @@
 /** Repeats the steady loads of acks=all on a cluster in which one follower is slow to reach. */
 import { join } from 'node:path';
-import { emulatedMachine } from '../../harness/emulation/limits.js';
 import type { Progress, StepKinds } from '../../harness/report/progress.js';
-import { BenchCluster } from '../cluster/cluster.js';
+import { BenchCluster, NODES } from '../cluster/cluster.js';
+import { machinesOf, NEAR_NODE } from '../cluster/far-node.js';
 import type { Workspace } from '../machine/workspace.js';
 import type { RecordSource } from '../payload/record-source.js';
-import { slowFollowerOf } from '../plan/light-loads.js';
+import { slowFollowerOf, tailSeconds } from '../plan/light-loads.js';
 import { type BenchPlan, cellName } from '../plan/plan.js';
 import type { Findings } from '../result/findings.js';
 import { measureCell } from './round.js';
 import { type Measure, measureSteady, steadySteps } from './steady-loads.js';
 
 const KIND = 'timing acks=all with one slow follower';
-/** An emulated round trip is added by the side that accepted a connection. Among peers that is the lower id, so node 1 is the slow one. */
-const LEADER = 2;
 /** Estimated time to start the cluster and warm it up. */
 const START_SECONDS = 9;
 
 export function slowFollowerSteps(plan: BenchPlan): StepKinds {
-  return { [KIND]: steadySteps(plan, slowFollowerOf(plan)?.settings.length ?? 0) };
+  return { [KIND]: steadySteps({ ...plan, seconds: tailSeconds(plan) }, slowFollowerOf(plan)?.settings.length ?? 0) };
 }
 
 export function slowFollowerSeconds(plan: BenchPlan): number {
@@ -37,21 +35,26 @@ export async function measureSlowFollower(
   const ratePerSecond = findings.lightLoads.find(({ load }) => load === 'steady')?.ratePerSecond;
   if (planned === undefined || ratePerSecond === undefined) return;
   const { emulated, delayMs, settings } = planned;
-  const slow = { ...emulated, roundTripMs: (emulated.roundTripMs ?? 0) + delayMs };
-  const machines = [slow, emulated, emulated].map((limits) => [emulatedMachine(limits)]);
+  const machines = machinesOf(NODES, emulated, delayMs);
   progress.begin('starting a cluster with one slow follower');
   const cluster = await BenchCluster.start({ folder: join(folder, 'slow-follower'), cleanup, machines });
   try {
-    await cluster.gatherLeaders(LEADER);
+    await cluster.gatherLeaders(NEAR_NODE);
     const measure: Measure = async (paced, cell) => {
       const measured = await measureCell(cluster, paced, cell, sourceOf(cell.recordBytes));
       if (measured.leaderChanged) {
         findings.warnings.push(`${cellName(cell)}, ${KIND}: the leader changed during the measurement`);
-        await cluster.gatherLeaders(LEADER);
+        await cluster.gatherLeaders(NEAR_NODE);
       }
       return measured;
     };
-    const loads = await measureSteady({ plan, settings, ratePerSecond, kind: KIND }, measure, findings, progress);
+    const steady = {
+      plan: { ...plan, seconds: tailSeconds(plan, ratePerSecond) },
+      settings,
+      ratePerSecond,
+      kind: KIND,
+    };
+    const loads = await measureSteady(steady, measure, findings, progress);
     findings.slowFollower = { delayMs, loads };
   } finally {
     await cluster.stop();

@@ -1,52 +1,82 @@
 /** The clusters of a run, one for each environment, or the user's own. It starts them, warms them up, loads them and stops them. */
 import { join } from 'node:path';
-import { BenchCluster } from '../cluster/cluster.js';
+import { untilReady } from '../../harness/server-process.js';
+import { parseBrokers } from '../../src/input/address.js';
+import { BenchCluster, NODES } from '../cluster/cluster.js';
+import { FAR_NODE, machinesOf, NEAR_NODE } from '../cluster/far-node.js';
 import type { FloorCluster } from '../floor/floor-cluster.js';
-import type { EnvironmentName } from '../plan/environments.js';
-import { type CellSettings, cellName, cellsOf, remoteOf, windowOf } from '../plan/plan.js';
-import { runningEnvironments } from '../plan/rankings.js';
-import { measureCell, measureFloor, measureRemote } from '../round/round.js';
+import type { RecordSource } from '../payload/record-source.js';
+import type { BenchEnvironment, EnvironmentName } from '../plan/environments.js';
+import { type BenchPlan, type CellSettings, cellName, cellsOf, remoteOf, windowOf } from '../plan/plan.js';
+import { rankingsOf, runningEnvironments } from '../plan/rankings.js';
+import { KafkaClient } from '../remote/kafka-client.js';
+import { groupBy } from '../result/losses.js';
+import { measureCell, measureFloor, measureRemote, type Sender } from '../round/round.js';
 import { firstLoadSeconds } from '../round/rounds.js';
 import type { Measure } from '../round/steady-loads.js';
 import type { RunState } from './state.js';
 
 const FIRST_LOAD_SLICE_SECONDS = 0.25;
+/** The warm-up of the Kafka listeners, as a share of that of their clusters. */
+const LISTENER_SHARE = 0.5;
 /** A baseline reaches its full rate within this time. A cold one would flatter Varve, and add noise to `compare`. */
 const FLOOR_FIRST_LOAD_SECONDS = 1.5;
 
+interface Running extends Pick<Sender, 'kafka'> {
+  readonly environment: EnvironmentName;
+  readonly farReplicaMs: number | undefined;
+  readonly cluster: BenchCluster;
+}
+
 export class Clusters {
   readonly #run: RunState;
-  readonly #running = new Map<EnvironmentName, BenchCluster>();
+  #running: Running[] = [];
   readonly #warm = new Set<EnvironmentName>();
 
   constructor(run: RunState) {
     this.#run = run;
   }
 
+  /** The first cluster of an environment. */
   of(name: EnvironmentName = 'local'): BenchCluster {
-    return this.#running.get(name)!;
+    return this.#running.find(({ environment }) => environment === name)!.cluster;
   }
 
   /** Starts the clusters of those of these environments that have none. */
   async start(names: readonly EnvironmentName[]): Promise<void> {
-    const { plan, folder, cleanup, remote } = this.#run.options;
+    const { plan, remote } = this.#run.options;
     if (remote) return;
-    const missing = runningEnvironments(plan).filter(({ name }) => names.includes(name) && !this.#running.has(name));
-    const starting = missing.map(async ({ name, emulated }) => {
-      const cluster = await BenchCluster.start(
-        { folder: join(folder, emulated ? `cluster-${name}` : 'cluster'), cleanup },
-        emulated,
-      );
-      this.#running.set(name, cluster);
-      await cluster.gatherLeaders();
+    const missing = runningEnvironments(plan).filter(
+      ({ name }) => names.includes(name) && !this.#running.some(({ environment }) => environment === name),
+    );
+    const distances = [...new Set(cellsOf(plan).map(({ farReplicaMs }) => farReplicaMs))];
+    await Promise.all(missing.flatMap((one) => distances.map((farReplicaMs) => this.#start(one, farReplicaMs))));
+  }
+
+  async #start({ name, emulated }: BenchEnvironment, farReplicaMs: number | undefined): Promise<void> {
+    const { plan, folder, cleanup } = this.#run.options;
+    const { nodes = NODES } = plan;
+    const hasKafka = javaRows(plan).some(({ environment = 'local' }) => environment === name);
+    const cluster = await BenchCluster.start({
+      folder: join(folder, (emulated ? `cluster-${name}` : 'cluster') + (farReplicaMs ? `-far-${farReplicaMs}` : '')),
+      cleanup,
+      nodes,
+      machines: machinesOf(nodes, emulated ?? {}, farReplicaMs ?? 0),
+      listener: hasKafka ? 'kafka' : undefined,
     });
-    await Promise.all(starting);
+    // A far replica leads nothing. Nor does that node in the row without a distance, so that the rows differ in nothing else.
+    await (farReplicaMs === undefined ? cluster.gatherLeaders() : cluster.gatherLeaders(NEAR_NODE, FAR_NODE));
+    const connect = (): Promise<KafkaClient> => KafkaClient.connect(parseBrokers(cluster.listeners.at(-1)!), {});
+    const kafka = hasKafka ? await untilReady('the Kafka listener', cluster.nodes, connect) : undefined;
+    cleanup.atEnd(() => void kafka?.close());
+    this.#running.push({ environment: name, farReplicaMs, cluster, kafka });
   }
 
   async stopAllBut(kept: readonly EnvironmentName[]): Promise<void> {
-    const ending = [...this.#running].filter(([name]) => !kept.includes(name));
-    for (const [name] of ending) this.#running.delete(name);
-    const killed = (await Promise.all(ending.map(([, cluster]) => cluster.stop()))).flat();
+    const ending = this.#running.filter(({ environment }) => !kept.includes(environment));
+    this.#running = this.#running.filter((one) => !ending.includes(one));
+    for (const { kafka } of ending) await kafka?.close();
+    const killed = (await Promise.all(ending.map(({ cluster }) => cluster.stop()))).flat();
     if (killed.length > 0)
       this.#run.findings.warnings.push(`node ${killed.join(', ')} did not shut down in time and was killed`);
   }
@@ -54,9 +84,13 @@ export class Clusters {
   readonly measure: Measure = (given, cell) => {
     const plan = { ...given, window: windowOf(given, cell) };
     const { remote } = this.#run.options;
-    const source = this.#run.nextSource(cell.recordBytes);
-    if (remote !== undefined) return measureRemote(remote, plan, cell, source);
-    return measureCell(this.of(cell.environment), plan, cell, source);
+    const nextSource = (): RecordSource => this.#run.nextSource(cell.recordBytes);
+    if (remote !== undefined) return measureRemote(remote, plan, cell, nextSource);
+    const { cluster, kafka } = this.#running.find(
+      ({ environment, farReplicaMs }) =>
+        environment === (cell.environment ?? 'local') && farReplicaMs === cell.farReplicaMs,
+    )!;
+    return measureCell(cluster, plan, cell, nextSource(), { kafka });
   };
 
   /** Warms up the baselines, and those of these environments that have had no load yet. */
@@ -73,7 +107,7 @@ export class Clusters {
       .sort((a, b) => order(b).localeCompare(order(a)));
     // Warm up at full speed, even if the plan has a rate.
     const { ratePerSecond: _, ...plan } = { ...run.plan, seconds: Math.min(seconds, FIRST_LOAD_SLICE_SECONDS) };
-    run.progress.say(`warming up for ${seconds.toFixed(1)} s`);
+    run.progress.note(`warming up for ${seconds.toFixed(1)} s`);
     const floorPlan = { ...plan, seconds: Math.min(seconds, FLOOR_FIRST_LOAD_SECONDS) };
     for (const floor of floors) await measureFloor(floor, floorPlan, run.nextSource(cells[0]!.recordBytes));
     // Warm up every setting: the first use of a new code path would deoptimize the others.
@@ -84,5 +118,17 @@ export class Clusters {
       const { fault } = await this.measure(plan, cell);
       if (fault !== undefined) run.findings.failures.push(`${cellName(cell)}, before the first round: ${fault}`);
     }
+    // The Kafka listener has code of its own to compile.
+    const ofListener = javaRows(plan).filter(({ environment = 'local' }) => cold.includes(environment));
+    const byCluster = groupBy(ofListener, ({ environment, farReplicaMs }) => `${environment} ${farReplicaMs}`);
+    for (const [cell] of run.options.remote ? [] : byCluster) {
+      const measured = await this.measure({ ...plan, seconds: (LISTENER_SHARE * seconds) / byCluster.length }, cell!);
+      if (measured.fault !== undefined)
+        run.findings.failures.push(`${cellName(cell!)}, before the first round: ${measured.fault}`);
+    }
   }
+}
+
+function javaRows(plan: BenchPlan): CellSettings[] {
+  return rankingsOf(plan).flatMap(({ settings }) => settings.filter(({ client }) => client === 'java'));
 }

@@ -6,6 +6,7 @@ import { faultKind, faultName } from '../plan/fault.js';
 import type { BenchPlan } from '../plan/plan.js';
 import { isRanked } from '../plan/rankings.js';
 import { batchingStrikes, type PacedStrike, type Strike, sustainableRate } from '../plan/strikes.js';
+import { variantText } from '../plan/variants.js';
 import { strikeName, strikeOutcome } from '../report/progress-text.js';
 import type { Findings } from '../result/findings.js';
 import type { SingleProducer } from '../round/single-producer.js';
@@ -74,14 +75,23 @@ export async function injectFaults(
 ): Promise<void> {
   const { options, findings } = run;
   const folder = join(options.folder, `faults-${findings.strikesDone}`);
-  const test = new SurvivalTest(run.power, { ...options, folder });
-  const peaks = run.plan.ratePerSecond === undefined ? single.peaks() : [];
+  const test = new SurvivalTest(run.power, { ...options, folder }, run.plan.nodes);
+  const { ratePerSecond, mainTableOnly } = run.plan;
+  const peaks = ratePerSecond === undefined || mainTableOnly ? single.peaks() : [];
+  // The rows of a question are compared with each other, so all get the rate that the slowest sustains.
+  const rateOf = (strike: Strike): number => {
+    const compared = mainTableOnly ? planned.filter(({ rate }) => rate === strike.rate) : [strike];
+    return Math.min(...compared.map((one) => sustainableRate(one, peaks)));
+  };
+  // Loop devices are set up one at a time.
+  if (run.power?.isSimulated !== false)
+    await test.prepare(planned.slice(findings.strikesDone).filter(({ isRequired }) => isRequired));
   let seconds = STRIKE_SECONDS;
   for (const strike of planned.slice(findings.strikesDone)) {
     const before = run.elapsed;
     const consequence = `only ${findings.strikesDone} of ${planned.length} faults were injected`;
     if (!strike.isRequired && run.givesUp(seconds, consequence)) break;
-    const paced = { ...strike, perSecond: sustainableRate(strike, peaks) };
+    const paced = { ...strike, perSecond: rateOf(strike) };
     await inject(run, test, paced, planned.length - findings.strikesDone);
     seconds = run.elapsed - before;
     findings.strikesDone += 1;
@@ -106,7 +116,9 @@ async function inject(run: RunState, test: SurvivalTest, strike: PacedStrike, le
   findings.warnings.push(...warnings);
   for (const { settings, broken } of results) {
     if (broken === undefined) continue;
-    findings.failures.push(`${faultName(fault, settings)}: ${broken}${isSimulated ? ' (simulated power cut)' : ''}`);
+    findings.failures.push(
+      `${faultName(fault, settings)}${variantText(settings)}: ${broken}${isSimulated ? ' (simulated power cut)' : ''}`,
+    );
   }
   findings.strikeResults.push(...results);
   progress.end('survival', name, strikeOutcome(strike, results));

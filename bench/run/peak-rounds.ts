@@ -8,7 +8,7 @@ import { type FloorCluster, type FloorStorage, startFloor } from '../floor/floor
 import { runSyncLoop } from '../floor/sync-loop.js';
 import { readYardstick, syncFileSystem, type YardstickReading } from '../machine/yardstick.js';
 import { LOCAL } from '../plan/environments.js';
-import { GATE_ROUNDS, gateSteps } from '../plan/gate.js';
+import { GATE_ROUNDS, gateCell, gateSteps } from '../plan/gate.js';
 import {
   type BenchPlan,
   type CellSettings,
@@ -23,7 +23,7 @@ import type { Findings } from '../result/findings.js';
 import type { CellRound } from '../result/result.js';
 import { measureFloor } from '../round/round.js';
 import { runRounds, type Step } from '../round/rounds.js';
-import { noteFaults } from '../round/steady-loads.js';
+import { noteBacklog, noteFaults } from '../round/steady-loads.js';
 import type { Clusters } from './clusters.js';
 import type { RunState } from './state.js';
 
@@ -32,8 +32,6 @@ const SYNC_LOOP_BYTES = [0, 64 * 1024];
 const SYNC_LOOP_MS = 250;
 /** The initial estimate of the extra rounds' duration after each round, for the progress line. */
 const EXTRA_ROUNDS_SECONDS = 20;
-/** The largest acceptable backlog at the end. With more, --rate was not reached and the latencies are invalid. */
-const LATE_SECONDS = 0.1;
 
 export function peakSteps(plan: BenchPlan, findings: Findings): StepKinds {
   const seconds = plan.seconds + plan.warmUpSeconds;
@@ -162,17 +160,16 @@ export class PeakRounds {
   async #cell(cell: CellSettings, when: Pick<CellRound, 'round' | 'extra' | 'yardstickMs'>): Promise<string> {
     const { findings, options } = this.#run;
     const name = `${cellName(cell)}, round ${when.round + 1}`;
-    const all = await this.#clusters.measure(this.#plan, cell);
+    // Only `compare` reads a rate of a short run's cells, and only that of `gateCell`.
+    const isBrief = !showsCellRates(this.#plan) && cellName(cell) !== cellName(gateCell(this.#plan));
+    const all = await this.#clusters.measure(
+      isBrief ? { ...this.#plan, seconds: this.#plan.seconds / 3 } : this.#plan,
+      cell,
+    );
     const { fault, leaderChanged, latency, consumerLatency: _, ...measured } = all;
     noteFaults(name, all, findings);
     if (leaderChanged) findings.warnings.push(`${name}: the leader changed during the measurement`);
-    const { ratePerSecond: due, producers, window } = this.#plan;
-    const behind = measured.behindRecords ?? 0;
-    if (due !== undefined && behind > Math.min(producers * window, LATE_SECONDS * due)) {
-      findings.problems.push(
-        `${name}: reached ${count(measured.recordsPerSecond)} of the ${count(due)} records/s of --rate, and ended ${behind} records behind`,
-      );
-    }
+    noteBacklog(name, this.#plan, all, findings);
     options.latencies.add(cell, latency);
     findings.addCell(cell, { ...measured, ...when });
     if (!showsCellRates(this.#plan)) return fault === undefined ? 'all records verified' : 'verification failed';

@@ -14,8 +14,8 @@ import type { Findings } from '../result/findings.js';
 import type { Clusters } from './clusters.js';
 import type { RunState } from './state.js';
 
-/** A round of the workload is this many times as long as other measurements, since its p99 needs more records. */
-const ROUND_FACTOR = 2;
+/** A round of the workload is this many times as long as other measurements of a short or a long run, since its p99 needs more records. */
+const ROUND_FACTOR = { short: 1.5, long: 2 };
 const ROUND_SECONDS_MAX = 6;
 /** Estimated duration of the advice, in rounds of the workload. */
 const ADVICE_ROUNDS = 25;
@@ -25,8 +25,8 @@ export function adviceSteps(plan: BenchPlan, findings: Findings): StepKind {
   return { count, expectedSeconds: ADVICE_ROUNDS * roundSeconds(plan) };
 }
 
-function roundSeconds({ seconds }: BenchPlan): number {
-  return Math.min(ROUND_SECONDS_MAX, ROUND_FACTOR * seconds);
+function roundSeconds({ seconds, oneChange }: BenchPlan): number {
+  return Math.min(ROUND_SECONDS_MAX, ROUND_FACTOR[oneChange ? 'short' : 'long'] * seconds);
 }
 
 /** @param cores the cores that were free before the run's own servers started */
@@ -47,7 +47,7 @@ export async function adviseOnWorkload(run: RunState, clusters: Clusters, cores:
       axes: { ...GRID_AXES, ...plan.workload!.axes },
       seconds: roundSeconds(plan),
       ...(cores && { cores }),
-      say: (line) => progress.say(line),
+      say: (line) => progress.note(line),
     });
     findings.workloadAdvice = { ...advice, environment };
     findings.warnings.push(...disagreements(advice));

@@ -63,8 +63,9 @@ export async function measureRisks(
       );
     }
     const part = firstPart(workload, LOAD_MS + 2 * lingerMs);
-    for (const replicas of [1, NODES])
-      flips.push(await attempt('A flipped byte', flipBytes(cluster, settings, part, replicas)));
+    const flip = (replicas: number): Promise<FlipLoss[]> =>
+      attempt('A flipped byte', flipBytes(cluster, settings, part, replicas));
+    flips.push(...(await Promise.all([1, NODES].map(flip))));
     for (const { failure } of cluster.nodes) if (failure !== undefined) throw failure;
   } finally {
     await cluster.stop();

@@ -1,6 +1,6 @@
 /** One cell's load during a fault, and its measurements. */
 import { bufferBytesFor, CellProducer, producerOptions } from '../clients/cell-producer.js';
-import { type BenchCluster, topicOf } from '../cluster/cluster.js';
+import type { BenchCluster } from '../cluster/cluster.js';
 import { inTime } from '../../harness/failure.js';
 import { isSustained } from '../load/arrivals.js';
 import { Load } from '../load/load.js';
@@ -30,14 +30,20 @@ export class RunningLoad {
   #takenAgain: Promise<number> = Promise.resolve(0);
   #takenAgainAt = 0;
 
-  constructor(cell: CellSettings, source: RecordSource, { rate, perSecond }: PacedStrike, brokers: readonly string[]) {
+  constructor(
+    cell: CellSettings,
+    source: RecordSource,
+    { rate, perSecond }: PacedStrike,
+    brokers: readonly string[],
+    topic: string,
+  ) {
     // Batching is compared on one producer, whose batches then hold all of the load.
     const length = rate === 'moderate' ? 1 : PRODUCERS;
     const window = Math.ceil((WINDOW_SECONDS * perSecond) / length);
     const settings = producerOptions(cell, brokers, bufferBytesFor(window, source.maxRecordBytes));
     this.cell = cell;
     this.#offeredPerSecond = perSecond;
-    const producers = Array.from({ length }, () => new CellProducer(settings, topicOf(cell.flush)));
+    const producers = Array.from({ length }, () => new CellProducer(settings, topic, cell.partitions));
     this.load = new Load(producers, source, window, { perSecond, backlogMsMax: BACKLOG_MS }, this.times);
     this.run = { ledger: this.load.ledger, source };
     this.#sample = { atMs: performance.now(), records: 0 };
@@ -96,19 +102,24 @@ export class RunningLoad {
   }
 }
 
-/** Reads the log from `start` on the current leader, and verifies each load's records. */
+/** Reads each partition from its offset in `starts` on the current leader, and verifies each load's records. */
 export async function verifyLoads(
   cluster: BenchCluster,
   topic: string,
-  start: number,
+  starts: readonly number[],
   running: readonly RunningLoad[],
 ): Promise<Verifier> {
   const runs = running.map((one) => one.run);
   const hasUnacknowledged = running.some((one) => one.load.ledger.highestOffset < 0);
-  const highestOffset = Math.max(...runs.map(({ ledger }) => ledger.highestOffset));
-  const end = await settledEnd(cluster, topic, { least: highestOffset + 1, isExact: false, hasUnacknowledged });
-  const verifier = new Verifier(runs, start);
-  await cluster.readBatches(topic, start, end, (batches) => verifier.addBatches(batches));
+  // Sends may have failed, so no offset tells that the log is complete. A quiet period does.
+  const expected = { least: 0, isExact: false, hasUnacknowledged };
+  const verifier = new Verifier(runs, starts[0]!);
+  const read = async (start: number, partition: number): Promise<void> => {
+    verifier.beginLog(partition, start);
+    const end = await settledEnd(cluster, topic, expected, partition);
+    await cluster.readBatches(topic, start, end, (batches) => verifier.addBatches(batches, partition), partition);
+  };
+  await Promise.all(starts.map(read));
   return verifier;
 }
 

@@ -8,14 +8,14 @@
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { VarveError } from '../../src/errors/errors.js';
-import { type BenchCluster, topicOf } from '../cluster/cluster.js';
+import type { BenchCluster } from '../cluster/cluster.js';
 import { drained } from '../load/load.js';
 import { allInTime, RunningLoad, verifyLoads } from './running-load.js';
 import type { SurvivalResult } from '../result/result.js';
 import type { Verification, Verifier } from '../load/verify.js';
 import type { RecordSource } from '../payload/record-source.js';
 import { faultKind } from '../plan/fault.js';
-import { promiseOf } from '../plan/guarantee.js';
+import { promiseOf, writesWithoutOneNode } from '../plan/guarantee.js';
 import type { CellSettings } from '../plan/plan.js';
 import { offeredRate, type PacedStrike } from '../plan/strikes.js';
 import { whyBroken } from './promise.js';
@@ -35,7 +35,7 @@ export interface StruckCluster extends FaultTarget {
 }
 
 /**
- * Injects one fault under the load of all cells, which have the same flush mode. A cluster on which a guarantee was violated must not be
+ * Injects one fault under the load of all cells, which share a topic. A cluster on which a guarantee was violated must not be
  * used again.
  * @returns a result for each cell, in order; the cells' records come from `sources`
  */
@@ -44,15 +44,17 @@ export async function strike(
   planned: PacedStrike,
   sources: readonly RecordSource[],
 ): Promise<SurvivalResult[]> {
-  const { flush } = planned.cells[0] as CellSettings;
-  const topic = topicOf(flush);
-  await target.cluster.healthy(topic);
-  const start = await target.cluster.endOffset(topic);
+  const { cluster } = target;
+  const shape = planned.cells[0] as CellSettings;
+  const topic = await cluster.topicFor(shape);
+  const partitions = Array.from({ length: shape.partitions ?? 1 }, (_, partition) => partition);
+  await Promise.all(partitions.map((partition) => cluster.healthy(topic, partition)));
+  const starts = await Promise.all(partitions.map((partition) => cluster.endOffset(topic, partition)));
   const running = planned.cells.map(
-    (cell, i) => new RunningLoad(cell, sources[i] as RecordSource, planned, target.cluster.brokers),
+    (cell, i) => new RunningLoad(cell, sources[i] as RecordSource, planned, cluster.brokers, topic),
   );
   try {
-    const outcome = await liveThrough(target, planned, topic, start, running);
+    const outcome = await liveThrough(target, planned, topic, starts, running);
     return running.map((one, i) => resultOf(target, planned, one, outcome, i));
   } finally {
     await Promise.all(running.map(({ load }) => load.close()));
@@ -79,11 +81,15 @@ async function liveThrough(
   target: StruckCluster,
   { fault }: PacedStrike,
   topic: string,
-  start: number,
+  starts: readonly number[],
   running: readonly RunningLoad[],
 ): Promise<Outcome> {
   const { cluster } = target;
   const { nodes, cutOffMs } = faultKind(fault);
+  const inEach = <T>(ask: (partition: number) => Promise<T>): Promise<T[]> =>
+    Promise.all(starts.map((_, partition) => ask(partition)));
+  // A setting that needs every replica takes no writes until the killed leader is back.
+  const restartsAtOnce = nodes === 'all' || !running.every(({ cell }) => writesWithoutOneNode(cell));
   await allInTime(running, ({ load }) => load.acknowledged(RECORDS_MIN), 'records to be acknowledged');
   let struckAt = 0;
   const blow = await inject(target, fault, {
@@ -102,30 +108,35 @@ async function liveThrough(
   if (nodes === 'all') for (const { load, cell } of running) load.changeRate(offeredRate('low', cell.recordBytes));
   let outcome: Outcome = { struckAt, ledAgainAt: struckAt, stoppedAt: struckAt, offlineUntilOperator: false };
   try {
-    if (nodes === 'all') {
+    if (restartsAtOnce) {
       blow.restart();
-      outcome = { ...outcome, offlineUntilOperator: await cluster.leads(topic) };
+      const wereOffline = await inEach((partition) => cluster.leads(topic, partition));
+      outcome = { ...outcome, offlineUntilOperator: wereOffline.includes(true) };
     }
-    await cluster.leader(topic);
+    await inEach((partition) => cluster.leader(topic, partition));
     outcome = { ...outcome, ledAgainAt: performance.now() };
     await allInTime(running, (one) => one.after(RECORDS_MIN), 'records to be acknowledged again');
     outcome = { ...outcome, stoppedAt: performance.now() };
     for (const one of running) await drained(one.load);
     // The killed leader catches up while the log is read back.
     const restartedAt = performance.now();
-    if (nodes === 'leader') blow.restart();
-    const caughtUp = cluster.healthy(topic).then(() => performance.now() - restartedAt);
+    if (!restartsAtOnce) blow.restart();
+    const caughtUp = inEach((partition) => cluster.healthy(topic, partition)).then(
+      () => performance.now() - restartedAt,
+    );
     caughtUp.catch(() => {});
-    const found = await verifyLoads(cluster, topic, start, running);
+    const found = await verifyLoads(cluster, topic, starts, running);
     const verified = found.finish();
     outcome = { ...outcome, found, verified };
     // A replica that holds committed records which the others have lost stops for good, so it would never catch up.
     const mustKeepAll = ({ cell }: RunningLoad): boolean =>
-      promiseOf(fault, cell.acks, cell.flush).mayLose === 'nothing';
+      promiseOf(fault, cell.acks, cell.flush, cell.replicas).mayLose === 'nothing';
     if (running.some((one, i) => mustKeepAll(one) && verified[i]!.lost > 0)) return outcome;
     const catchUpMs = await caughtUp;
-    await cluster.deleteRecords(topic, await cluster.endOffset(topic));
-    return nodes === 'leader' ? { ...outcome, catchUpMs } : outcome;
+    await inEach(async (partition) =>
+      cluster.deleteRecords(topic, await cluster.endOffset(topic, partition), partition),
+    );
+    return restartsAtOnce ? outcome : { ...outcome, catchUpMs };
   } catch (failure) {
     if (failure instanceof VarveError) return { ...outcome, failure };
     throw failure;
@@ -148,12 +159,12 @@ function resultOf(
   outcome: Outcome,
   i: number,
 ): SurvivalResult {
-  const { acks, flush } = running.cell;
+  const { acks, flush, replicas, partitions = 1 } = running.cell;
   const { offlineUntilOperator, struckAt, ledAgainAt, stoppedAt, catchUpMs, found, failure } = outcome;
   const { takenAgainAt, recordsPerSecond, ...counts } = running.counts(ledAgainAt);
   const window = found && running.times.windowOf(found.lostOf(i));
   const verified = outcome.verified?.[i];
-  const promise = promiseOf(fault, acks, flush);
+  const promise = promiseOf(fault, acks, flush, replicas);
   const didNotStart = target.cluster.nodeIds.filter((id) => target.cluster.node(id).failure !== undefined);
   const broken = whyBroken(promise, { offlineUntilOperator, verified, window, failure });
   return {
@@ -165,8 +176,9 @@ function resultOf(
     ...(window && { windowMs: window.ms }),
     offlineUntilOperator,
     didNotStart,
-    // The outage includes the time that the leader was cut off before the kill.
-    ...(found && { unavailableMs: takenAgainAt - struckAt + (faultKind(fault).cutOffMs ?? 0) }),
+    // The outage includes the time that the leader was cut off before the kill. With several partitions, the others' acknowledgements
+    // would hide it.
+    ...(found && partitions === 1 && { unavailableMs: takenAgainAt - struckAt + (faultKind(fault).cutOffMs ?? 0) }),
     ...(catchUpMs !== undefined && { catchUpMs }),
     timeline: running.load.timeline.between(struckAt - TIMELINE_BEFORE_MS, stoppedAt, struckAt),
     ...(broken !== undefined && { broken }),

@@ -28,6 +28,11 @@ const NODE_FLAGS = {
 
 type Kind = keyof typeof NODE_FLAGS;
 
+function kindOf({ fault }: Strike): Kind {
+  const { nodes, cutOffMs } = faultKind(fault);
+  return cutOffMs === undefined ? nodes : 'proxied';
+}
+
 /** The fault tests that this machine supports. Adds a sentence to `warnings` for each unsupported fault. */
 export async function possibleStrikes(planned: readonly Strike[], warnings: string[]): Promise<Strike[]> {
   const probe = createServer().listen(0, PROXY_HOST);
@@ -49,22 +54,27 @@ export async function possibleStrikes(planned: readonly Strike[], warnings: stri
 export class SurvivalTest {
   readonly #supply: PowerSupply | undefined;
   readonly #workspace: Workspace;
+  readonly #nodes: number;
   readonly #targets = new Map<Kind, StruckCluster>();
   #started = 0;
 
   /** @param supply the means of cutting power; undefined if no fault test needs it */
-  constructor(supply: PowerSupply | undefined, workspace: Workspace) {
+  constructor(supply: PowerSupply | undefined, workspace: Workspace, nodes = NODES) {
+    this.#nodes = nodes;
     this.#supply = supply;
     this.#workspace = workspace;
   }
 
+  /** Starts the clusters that these fault tests lack, all at once, since a start mostly waits for elections. */
+  async prepare(planned: readonly Strike[]): Promise<void> {
+    const missing = [...new Set(planned.map(kindOf))].filter((kind) => !this.#targets.has(kind));
+    await Promise.all(missing.map(async (kind) => this.#targets.set(kind, await this.#start(kind))));
+  }
+
   /** @returns a result for each cell of the fault test, in order; the cells' records come from `sources` */
   async run(planned: PacedStrike, sources: readonly RecordSource[]): Promise<SurvivalResult[]> {
-    const { nodes, cutOffMs } = faultKind(planned.fault);
-    const kind = cutOffMs === undefined ? nodes : 'proxied';
-    const target = this.#targets.get(kind) ?? (await this.#start(kind));
-    this.#targets.set(kind, target);
-    const results = await strike(target, planned, sources);
+    await this.prepare([planned]);
+    const results = await strike(this.#targets.get(kindOf(planned))!, planned, sources);
     if (results.some(({ broken }) => broken !== undefined)) await this.close();
     return results;
   }
@@ -80,13 +90,13 @@ export class SurvivalTest {
   async #start(kind: Kind): Promise<StruckCluster> {
     const { cleanup } = this.#workspace;
     const folder = join(this.#workspace.folder, `survival-${++this.#started}`);
-    const power = kind === 'proxied' ? undefined : await this.#supply?.prepare(folder, NODES, cleanup);
+    const power = kind === 'proxied' ? undefined : await this.#supply?.prepare(folder, this.#nodes, cleanup);
     let proxy: FaultyNetwork;
     const network = async (ports: number[]): Promise<FaultyNetwork> => {
       proxy = await FaultyNetwork.open(ports, new Prng(1));
       return proxy;
     };
-    const options = { folder, cleanup, flags: NODE_FLAGS[kind], disks: power?.disks };
+    const options = { folder, cleanup, nodes: this.#nodes, flags: NODE_FLAGS[kind], disks: power?.disks };
     const cluster = await BenchCluster.start(kind === 'proxied' ? { ...options, network } : options);
     return { cluster, servers: cluster.nodes, power, isolate: (server) => proxy.isolate(server + 1) };
   }

@@ -42,7 +42,16 @@ export class Progress {
 
   begin(what: string): void {
     this.#beganMs = performance.now();
-    if (!this.#output.isTTY) return;
+    if (this.#output.isTTY) this.#draw(what);
+  }
+
+  /** Says what a step is doing. On a terminal, that replaces the live line. */
+  note(text: string): void {
+    if (this.#output.isTTY) this.#draw(text);
+    else this.say(text);
+  }
+
+  #draw(what: string): void {
     const filled = Math.round((BAR_WIDTH * this.#done) / this.#total);
     const bar = '█'.repeat(filled) + '░'.repeat(BAR_WIDTH - filled);
     this.#line.end();
@@ -67,6 +76,8 @@ export class Progress {
   }
 
   get #total(): number {
-    return Object.values(this.#kinds).reduce((sum, { count }) => sum + count, 0);
+    const planned = Object.values(this.#kinds).reduce((sum, { count }) => sum + count, 0);
+    // A run may add steps that it had not planned.
+    return Math.max(planned, this.#done);
   }
 }

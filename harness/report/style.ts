@@ -28,10 +28,10 @@ a { color: var(--sync); }
 .answers.first { margin-top: .8rem; } .answers.first h2 { font-size: 1.15rem; } .answers.first p { max-width: none; font-size: .92rem; margin-top: .3rem; }
 .safety { display: grid; grid-template-columns: repeat(auto-fit, minmax(min(100%, 21rem), 1fr)); gap: .6rem 1.2rem; margin: .8rem 0 0; }
 .safety h3 { margin: .3rem 0 0; } .safety svg.chart { max-width: 26rem; margin: 0; display: block; }
-.safety figcaption { white-space: pre-line; align-self: end; } .curves { margin: 0; }
+.safety figcaption { white-space: pre-line; align-self: end; } .method { white-space: pre-line; } .curves { margin: 0; }
 .advice { margin: 0; } .advice svg.chart { max-width: 28rem; margin: 0; display: block; } .advice .legend { margin: 0; }
 .figures th { white-space: pre-line; vertical-align: bottom; line-height: 1.25; } .figures td { padding-block: .15rem; }
-:is(.figures, .columns, .safety) .note { font-size: .8rem; max-width: none; margin: .3rem 0 0; }
+:is(.figures, .columns, .safety) .note, .note.method { font-size: .8rem; max-width: none; margin: .3rem 0 0; }
 header p { margin: 0; max-width: none; }
 .legend { display: flex; flex-wrap: wrap; gap: .3rem 1.1rem; font-size: .85rem; color: var(--soft); margin: .6rem 0 0; }
 .legend i { display: inline-block; width: .8rem; height: .8rem; border-radius: 2px; margin-right: .35rem; vertical-align: -1px; }

@@ -1,10 +1,12 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { cpus } from 'node:os';
 import { basename, dirname, join } from 'node:path';
-import { beforeEach, describe, expect, test } from 'vitest';
+import { beforeEach, describe, expect, onTestFinished, test } from 'vitest';
 import { compiled } from '../../harness/package-root.js';
 import { readResult } from '../../bench/result/read-result.js';
+import { resultCsv } from '../../bench/report/csv.js';
 import type { BenchResult } from '../../bench/result/result.js';
 import { varve as inThisProcess } from '../cli/varve.js';
 import { temporaryDirectory } from '../temporary-directory.js';
@@ -80,7 +82,7 @@ describe('varve bench, on a real cluster', () => {
   }, 600_000);
 
   test('stops its nodes and removes their data when interrupted, and can resume', async () => {
-    const args = `${TINY} --rounds 2 --no-kill --no-curves`.split(' ');
+    const args = `${TINY} --rounds 2 --no-kill --no-curves --csv rounds.csv`.split(' ');
     let signalled = false;
     const { code, signal, stderr } = await varve([...args, '--dir', join(folder, 'data')], (said, pid) => {
       // Interrupt in the middle of the second round.
@@ -104,7 +106,10 @@ describe('varve bench, on a real cluster', () => {
     expect(resumed).not.toContain('round 1/2');
     expect(result.problems.filter((problem) => problem.includes('when the run began'))).toEqual([]);
     expect(result.cells.map(({ rounds }) => rounds.map(({ round }) => round))).toEqual([[0, 1]]);
-    expect(readdirSync(folder).sort()).toEqual(['data', 'latencies', 'out.json', basename(kept)]);
+    expect(readdirSync(folder).sort()).toEqual(['data', 'latencies', 'out.json', 'rounds.csv', basename(kept)]);
+    // The files that the interrupt left partial are complete too.
+    expect(readResult(join(kept, 'report.html')).unfinished).toBeUndefined();
+    expect(readFileSync(join(folder, 'rounds.csv'), 'utf8')).toBe(resultCsv(result));
   }, 120_000);
 });
 
@@ -121,7 +126,7 @@ describe.runIf(process.env['PROCESSES'] === '1')('whole benchmark runs', () => {
     expect(new Set(none!.strikes.map(({ rate }) => rate))).toEqual(new Set(['high', 'low']));
     expect(none!.verified!.lost).toBeGreaterThan(0);
     expect(result.powerCutSimulated).toBe(true);
-    expect(stdout.replace(/\s+/g, ' ')).toContain('simulated power cuts');
+    expect(stdout.replace(/\s+/g, ' ')).toContain('Power cuts are simulated');
   }, 600_000);
 
   test('--acks prints its table early, keeps it when interrupted, and resumes with the same figures in every output', async () => {
@@ -133,7 +138,7 @@ describe.runIf(process.env['PROCESSES'] === '1')('whole benchmark runs', () => {
       process.kill(pid, 'SIGINT');
     });
     expect(first.code).toBe(130);
-    expect(first.stdout).toMatch(/What acks and flush cost and lose.*One round so far.*was interrupted/s);
+    expect(first.stdout).toMatch(/What acks and flush cost and lose.*A first look.*was interrupted/s);
     const kept = readResult(join(folder, 'first.json'));
 
     const [, unfinished] = /--resume (.*)$/m.exec(first.stderr)!;
@@ -142,6 +147,49 @@ describe.runIf(process.env['PROCESSES'] === '1')('whole benchmark runs', () => {
     expect(result.unfinished).toBeUndefined();
     const csv = readFileSync(join(folder, 'out.csv'), 'utf8');
     for (const screen of [first.stdout, stdout]) expect(figuresMissing(screen, csv, result)).toEqual([]);
+  }, 600_000);
+
+  test("a question's losses come from its rows: one replica without fsync loses records in a power cut", async () => {
+    const flags = '--replicas 1,5 --flush none --partitions 2 --faults power-leader --seconds 0.1 --warmup 0.02';
+    const { stdout, result } = await bench(flags);
+    const lost = result.survival.map(({ settings, verified }) => [
+      settings.replicas,
+      settings.partitions,
+      verified!.lost > 0,
+    ]);
+    expect(lost).toEqual([
+      [1, 2, true],
+      [5, 2, false],
+    ]);
+    expect(stdout).toContain('‡ Such a partition takes no writes');
+  }, 600_000);
+
+  test('a far replica delays the row that waits for it, and does not lead', async () => {
+    const { result } = await bench('--far-replica 60ms --min-insync 2,3 --no-kill --seconds 0.1 --warmup 0.02');
+    const onAll = result.lightLoads!.filter(({ settings }) => settings.minInSyncReplicas === 3);
+    expect(onAll.map(({ p50Ms }) => p50Ms > 60)).toEqual([true, true]);
+    expect(result.cells.map(({ rounds }) => rounds[0]!.processes!.find(({ role }) => role === 'leader')!.node)).toEqual(
+      [2, 2],
+    );
+  }, 600_000);
+
+  test('a run on a busy machine is invalid from its first round, also if it is interrupted', async () => {
+    const others = cpus().map(() =>
+      spawn(process.execPath, ['-e', 'setTimeout(process.exit, 12e4); (function spin() { setImmediate(spin); })()']),
+    );
+    onTestFinished(() => others.forEach((other) => void other.kill()));
+    let signalled = false;
+    const { code, stdout } = await varve(
+      '--acks all --no-kill --seconds 0.2 --warmup 0 --json out.json'.split(' '),
+      (said, pid) => {
+        if (signalled || !said.includes('--resume')) return;
+        signalled = true;
+        process.kill(pid, 'SIGINT');
+      },
+    );
+    expect(code).toBe(130);
+    expect(stdout).toMatch(/Invalid run.*round 1: other programs.*What acks and flush/s);
+    expect(readResult(join(folder, 'out.json'))).toMatchObject({ unfinished: true, valid: false });
   }, 600_000);
 
   test('an emulated disk and link bound latency from below and throughput from above', async () => {

@@ -39,7 +39,7 @@ test('the CSV has the loss of each fault, and the limit of each rate', () => {
   );
   const small = lines.filter(({ load, batch, flush }) => load === 'pipelined' && batch === '16k' && flush === 'sync');
   expect(new Set(small.map(({ acks, limitedBy }) => `${acks} ${limitedBy}`))).toEqual(
-    new Set(['all batches', '1 network', '0 network']),
+    new Set(['all batches', '1 batches', '0 network']),
   );
 });
 
@@ -47,7 +47,7 @@ test('a table is printed again only if it has changed, but the report always end
   const screen = new Screen();
   const titles = (text: string) => text.match(/^(What acks and flush|Throughput by batch)/gm) ?? [];
   expect(titles(screen.tables({ ...start, survival: [] }, 'main'))).toEqual(['What acks and flush']);
-  expect(titles(screen.tables(start, 'overview'))).toEqual(['What acks and flush', 'Throughput by batch']);
-  expect(screen.tables(start, 'overview')).toBe('');
-  expect(titles(screen.report(start))).toEqual(['What acks and flush']);
+  expect(titles(screen.tables(start, 'main'))).toEqual(['What acks and flush']);
+  expect(screen.tables(start, 'main')).toBe('');
+  expect(titles(screen.report(start))).toEqual(['Throughput by batch', 'What acks and flush']);
 });

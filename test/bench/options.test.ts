@@ -31,13 +31,13 @@ describe('flags become a plan', () => {
       expect(workOf(flags).length).toBeLessThan(workOf({}).length);
   });
 
-  test('--acks or --flush alone plans the main table for each combination, within a minute', () => {
+  test('--acks or --flush alone plans the main table for each combination', () => {
     const plan = planFrom({ acks: '0,1,all', size: '100' });
     expect(cellsOf(plan).map(durabilityName)).toEqual([0, 1, 'all'].map((acks) => `acks=${acks}, flush=sync`));
     expect(strikesOf(plan).map(({ fault }) => fault)).toEqual(['cut-off', 'power-all']);
-    expect([plan.workload, plan.budgetSeconds! < 60]).toEqual([undefined, true]);
+    expect([plan.workload, plan.budgetSeconds! < 90]).toEqual([undefined, true]);
     expect(cellsOf(planFrom({ acks: '1,all', flush: 'sync,async' }))).toHaveLength(4);
-    for (const flags of [{ rounds: '3' }, { size: '100,1k' }, { preset: 'default' }])
+    for (const flags of [{ rounds: '3' }, { survival: 'cells' }, { curves: false }, { preset: 'default' }])
       expect(planFrom({ acks: '0,1,all', ...flags }).preset).toBe('default');
   });
 
@@ -59,8 +59,8 @@ describe('flags become a plan', () => {
     });
   });
 
-  test('the start preset plans to end within five minutes after its build, with two faults to spare', () => {
-    expect(planFrom({ preset: 'start' }).budgetSeconds).toBeLessThanOrEqual(300 - 14);
+  test('the start preset plans to end within four minutes after its build, with two faults to spare', () => {
+    expect(planFrom({ preset: 'start' }).budgetSeconds).toBeLessThanOrEqual(240 - 14);
   });
 
   test('the headline preset is acks=all, flush=sync with 8 producers × window 128, in five rounds or more', () => {
@@ -131,7 +131,14 @@ describe('a bad flag is refused, by name', () => {
     [{ compression: 'lz77' }, /--compression: invalid value "lz77"/],
     [{ batch: '7' }, /--batch: invalid size "7"/],
     [{ compressible: '2', payload: 'a.ndjson' }, /--compressible and --payload/],
-    [{ replicas: '4' }, /--replicas: invalid value "4": expected an integer, 1 to 3/],
+    [{ replicas: '6' }, /--replicas: invalid value "6": expected an integer, 1 to 5/],
+    [{ minInsync: '4' }, /--min-insync: invalid value "4": expected an integer, 1 to 3/],
+    [{ minInsync: '2', replicas: '1,3' }, /--min-insync: every value is more than the 1 of --replicas/],
+    [{ idempotence: 'maybe' }, /--idempotence: invalid value "maybe"/],
+    [{ idempotence: 'on', acks: '1' }, /--idempotence: only acks=all/],
+    [{ idempotence: 'off', preset: 'start' }, /--idempotence: not with --preset/],
+    [{ farReplica: '70ms', replicas: '2' }, /--far-replica: needs a single value of --replicas/],
+    [{ farReplica: '1s' }, /--far-replica: invalid duration/],
     [{ batch: '16q' }, /--batch: invalid size "16q"/],
     [{ size: '10' }, /--size/],
     [{ size: '' }, /--size: invalid list/],

@@ -25,7 +25,7 @@ function modelled({ window, environments }, cell, slowMs) {
   const commitMs = flush === 'sync' ? 4 : 2;
   const p50Ms = acks === 0 ? 0.1 : commitMs - (acks === 1 ? 1 : 0) + (minInSyncReplicas ? slowMs : 0);
   const recordsPerBatch = batch === 'record' ? 1 : batch / 1024;
-  const waiting = (1000 * Math.min(window, acks === 'all' ? 5 * recordsPerBatch : window)) / p50Ms;
+  const waiting = (1000 * Math.min(window, acks === 'all' || cell.client ? 5 * recordsPerBatch : window)) / p50Ms;
   const link = 60 * linkMbps * { none: 1, lz4: 4, zstd: 7 }[compression];
   return {
     recordsPerSecond: Math.min(waiting, link),

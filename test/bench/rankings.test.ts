@@ -10,7 +10,7 @@ import { resultPage } from '../../bench/report/html.js';
 import { overviewTables } from '../../bench/report/overview.js';
 import { strikeOutcome } from '../../bench/report/progress-text.js';
 import { steadyTables } from '../../bench/report/steady-figures.js';
-import { resultText } from '../../bench/report/table.js';
+import { resultText, Screen } from '../../bench/report/table.js';
 import { impossibleFigures } from '../../bench/result/cross-checks.js';
 import { rank } from '../../bench/result/rankings.js';
 import { randomFrom } from '../../harness/statistics.js';
@@ -31,28 +31,29 @@ const isSafe = (cell) => cellName(cell) === cellName({ ...rankingsOf(plan)[0].se
 test('each setting is ranked under the load that it limits, beside its tail and its loss', async () => {
   const [durability, batching] = tablesOf(await rankedResult());
   expect(durability.rows.map((row) => plain(row.join('|')))).toEqual([
-    'all|sync|4.0 ms|60.0k|link|20.0k|5 batches|8.0 ms|8.0 ms|0|0',
-    'all|async|2.0 ms|60.0k|link|40.0k|5 batches|4.0 ms|4.0 ms|0|200 (20 ms)†',
-    'all|none|2.0 ms|60.0k|link|40.0k|5 batches|4.0 ms|4.0 ms|0|5000 (500 ms*)†',
-    '1|sync|3.0 ms|60.0k|link|60.0k|link|6.0 ms|8.0 ms|4800 (480 ms*)|0, but can lose',
-    '1|none|1.0 ms|60.0k|link|60.0k|link|2.0 ms|4.0 ms|4800 (480 ms*)|0, but can lose†',
-    '0|sync|cannot wait|60.0k|link|60.0k|link|–|8.0 ms|5100 (510 ms*)|5100 (510 ms)',
+    'all|sync|4.0 ms|60.0k|network|20.0k|round trips|4.0 ms|4.0 ms|0|0',
+    'all|async|2.0 ms|60.0k|network|40.0k|round trips|2.0 ms|2.0 ms|0|200 (last 20 ms)†',
+    'all|none|2.0 ms|60.0k|network|40.0k|round trips|2.0 ms|2.0 ms|0|5000*†',
+    '1|sync|3.0 ms|60.0k|network|26.7k|round trips|3.0 ms|4.0 ms|4800*|0 this time',
+    '1|none|1.0 ms|60.0k|network|60.0k|network|1.0 ms|2.0 ms|4800*|0 this time†',
+    '0|sync|no ack|60.0k|network|60.0k|network|no ack|4.0 ms|5100*|5100 (last 510 ms)',
   ]);
-  expect(durability.note).toContain('† Offline until an operator accepted the loss.');
+  expect(durability.note).toContain('† The partition stayed offline until an operator accepted the loss.');
+  expect(durability.note).toContain('* Grows with the time that the leader is isolated (here 500 ms)');
   expect(batching.rows.map((row) => row.join('|'))).toEqual([
-    '1 record|none|1 Gbit/s|1.25k||5 batches',
-    '16 KiB|none|1 Gbit/s|20.0k|16×|5 batches',
-    '256 KiB|none|1 Gbit/s|60.0k|48×|link',
-    '256 KiB|none|50 Mbit/s|3.00k||link',
-    '256 KiB|lz4|50 Mbit/s|12.0k|4×|link',
-    '256 KiB|zstd|50 Mbit/s|21.0k|7×|link',
+    '1 record|none|1 Gbit/s|1.25k||round trips',
+    '16 KiB|none|1 Gbit/s|20.0k|16×|round trips',
+    '256 KiB|none|1 Gbit/s|60.0k|48×|network',
+    '256 KiB|none|50 Mbit/s|3.00k||network',
+    '256 KiB|lz4|50 Mbit/s|12.0k|4×|network',
+    '256 KiB|zstd|50 Mbit/s|21.0k|7×|network',
   ]);
 });
 
 test('a run that is out of time ranks by two rounds, and says so', async () => {
   const result = await rankedResult(undefined, undefined, false);
   expect(result.rankings.flatMap(({ rows }) => rows.filter(({ rates }) => rates.length !== 2))).toEqual([]);
-  expect(tablesOf(result)[1].note).toContain('Ranges of 2 rounds');
+  expect(tablesOf(result)[1].note).toContain('Ranges span 2 rounds');
 });
 
 test('the time of acks=0, which waits for no round trip, does not make a run invalid', async () => {
@@ -87,17 +88,17 @@ test('all settings of a table get rounds of the same length, and the steady ones
 test("only the wait for all in-sync replicas is called Kafka's acks=all, and a slow follower shows the difference", async () => {
   const result = await rankedResult();
   expect(steadyTables(reportOf(result))[1].rows.map((row) => plain(row.slice(0, 5).join('|')))).toEqual([
-    'majority|sync|healthy|4.0 ms|8.0 ms',
+    'majority|sync|healthy|4.0 ms|–',
     'majority|sync|slow|4.0 ms|8.0 ms',
-    'all three|sync|healthy|4.0 ms|8.0 ms',
+    'all three|sync|healthy|4.0 ms|–',
     'all three|sync|slow|24 ms|48 ms',
-    'majority|none|healthy|2.0 ms|4.0 ms',
+    'majority|none|healthy|2.0 ms|–',
     'majority|none|slow|2.0 ms|4.0 ms',
-    'all three|none|healthy|2.0 ms|4.0 ms',
+    'all three|none|healthy|2.0 ms|–',
     'all three|none|slow|22 ms|44 ms',
   ]);
   expect(firstAnswer(result)).toContain(
-    'With a follower 20 ms slower, Varve had a p99 of 44 ms when it waited for all, and 4.0 ms for a majority.',
+    "With one follower 20 ms slower, Varve's p99 until the ack was 44 ms when it waited for all three, and 4.0 ms for a majority",
   );
   const labels = [...parseHTML(resultPage(result)).document.querySelectorAll('.safety text')].map(
     (one) => one.textContent,
@@ -134,33 +135,38 @@ test('a pause of 100 ms takes less than a tenth off a round of acks=all', async 
 test('the terminal has a short report, and settings to paste only for the client that was asked for', async () => {
   const result = await rankedResult();
   const text = resultText(result);
-  expect(text.trim().split('\n').length).toBeLessThanOrEqual(85);
+  expect(text.trim().split('\n').length).toBeLessThanOrEqual(105);
   expect(text).not.toContain('compression.type');
   expect(resultText(result, 'java')).toContain('compression.type=zstd');
   expect(resultText(result, 'java')).not.toContain('KafkaJS');
 });
 
-test('the last screen says what safety costs each kind of producer, and what acks=1 risks', async () => {
-  const lines = resultText(await rankedResult())
-    .trim()
-    .split('\n');
-  for (const line of lines) expect(line.length, line).toBeLessThanOrEqual(80);
-  // The paths of two files and the prompt fill up the 24 lines.
-  const screen = lines.slice(-21).join(' ').replace(/\s+/g, ' ');
-  expect(screen).toContain('safety cost 3.0 ms per write for a producer that waits');
-  expect(screen).toContain('67 % of the throughput with 16 KiB batches (the weaker filled the link)');
-  expect(screen).toContain('no throughput with 256 KiB batches (both filled the link)');
-  expect(screen).toContain('acks=all alone cost 1.0 ms per write, and no measurable time until a consumer had it');
-  expect(screen).toContain('acks=1 lost 480 ms of writes');
-  expect(screen).toContain('offline until an operator accepted that');
-  expect(screen).toContain('On Kafka, acks=all waits for no fsync, but for all in-sync replicas');
+test('the answer changes acks and then flush, one at a time, and says what each risks', async () => {
+  const result = await rankedResult();
+  for (const line of resultText(result).split('\n')) expect(line.length, line).toBeLessThanOrEqual(80);
+  const [ofAcks, ofFlush, risks] = shownAnswers(reportOf(result))[0].reasons.map(plain);
+  expect(ofAcks).toBe(
+    'acks=all instead of acks=1, both with flush=none: one write took 1.0 ms longer; ' +
+      'the same records/s with 256 KiB batches, within 1 % (the network limited both); ' +
+      '33 % fewer records/s with 16 KiB batches (the network limited acks=1, so the gap can be larger).',
+  );
+  expect(ofFlush).toMatch(/^flush=sync instead of flush=none, both with acks=all: .*2.0 ms longer.* 50 % fewer/);
+  expect(risks).toMatch(/acks=1 lost what the leader acknowledged while it was isolated.*offline until an operator/);
+  expect(risks).not.toMatch(/lost \d+ ms/);
+});
+
+test('an invalid run says so before its table, and states no cost', async () => {
+  const invalid = { ...(await rankedResult()), valid: false, problems: ['round 1: other programs'] };
+  for (const text of [resultText(invalid), new Screen().tables(invalid, 'main')])
+    expect(text).toMatch(/Invalid run.*round 1: other programs.*What acks and flush/s);
+  expect(resultText(invalid)).not.toContain('instead of acks=1');
 });
 
 test.each([
-  [[0.6, 0.7, 0.7, 0.75], 'distinct', '25–40 % of the throughput'],
-  [[0.9, 0.9, 1.1, 0.875], 'same', 'at most 13 % of the throughput'],
-  [[0.5, 0.5, 1.1, 0.5], 'undecided', 'a share of throughput too noisy to tell'],
-  [[0.55, 0.8, 0.9, 0.98], 'undecided', 'a share of throughput too noisy to tell'],
+  [[0.6, 0.7, 0.7, 0.75], 'distinct', '25–40 % fewer records/s with 256 KiB'],
+  [[0.9, 0.9, 1.1, 0.875], 'same', 'the same records/s with 256 KiB batches, within 13 %'],
+  [[0.5, 0.5, 1.1, 0.5], 'undecided', 'too noisy to compare records/s with 256 KiB'],
+  [[0.55, 0.8, 0.9, 0.98], 'undecided', 'too noisy to compare records/s with 256 KiB'],
 ])('safety at %j of the rate is ranked as %s, and costs "%s"', async (shares, verdict, text) => {
   let round = 0;
   const result = await rankedResult((cell, { window }) =>
@@ -171,10 +177,10 @@ test.each([
 });
 
 test.each([
-  [[4, 4.5, 5, 4], 'safety cost 3.0–4.0 ms per write'],
-  [[4, 4, 0.9, 4], 'safety cost no measurable time per write'],
-  [[1.05, 1.05, 1.06, 1.05], 'safety cost no measurable time per write'],
-])('safe writes of %j ms against 1 ms read "%s"', async (roundsMs, text) => {
+  [[4, 4.5, 5, 4], 'with acks=all: one write took 2.0–3.0 ms longer'],
+  [[4, 4, 0.9, 4], 'with acks=all: no clear change for one write'],
+  [[2.1, 2.1, 2.15, 2.1], 'with acks=all: no clear change for one write'],
+])('safe writes of %j ms against 2 ms read "%s"', async (roundsMs, text) => {
   let round = 0;
   const change = (cell, { window }) => (isSafe(cell) && window === 1 ? { p50Ms: roundsMs[round++] } : {});
   expect(firstAnswer(await rankedResult(undefined, change))).toContain(text);
@@ -187,12 +193,12 @@ test('both tables give the safe setting the same rate', async () => {
 });
 
 test.each([
-  ['in one batch', { windowMs: 0 }, 480],
+  ['in one batch', { windowMs: 0 }, 510],
   ['below the offered rate', { windowMs: 700 }, 700],
 ])('a loss %s has the span of its writes', async (_, change, spanMs) => {
   const { survival, ...result } = await rankedResult();
   const changed = { ...result, survival: survival.map((one) => ({ ...one, ...change })) };
-  expect(tablesOf(changed)[0].rows[4][9]).toBe(`4\u202f800 (${spanMs} ms*)`);
+  expect(tablesOf(changed)[0].rows[5][10]).toBe(`5\u202f100 (last ${spanMs} ms)`);
 });
 
 test('a loss that showed only at the low rate names that rate', async () => {
@@ -202,7 +208,7 @@ test('a loss that showed only at the low rate names that rate', async () => {
     { rate: 'low', recordsPerSecond: 290, lost: 6 },
   ];
   const slow = survival.map((one) => ({ ...one, verified: { ...one.verified, lost: 6 }, windowMs: 0, strikes }));
-  expect(tablesOf({ ...result, survival: slow })[0].rows[1][10]).toBe('6 at 300/s (20 ms)†');
+  expect(tablesOf({ ...result, survival: slow })[0].rows[1][10]).toBe('6 (last 20 ms) at 300/s†');
   expect(strikeOutcome({ rate: 'high' }, [slow[0]])).toMatch(/lost 6 records at 300\/s$/);
 });
 
@@ -213,8 +219,8 @@ test('a loss under a load that fell short of its rate names the rate that it rea
     strikes: one.strikes.map((strike) => ({ ...strike, recordsPerSecond: strike.recordsPerSecond / 2.5 })),
   }));
   const [{ rows }] = tablesOf({ ...result, survival: short });
-  expect([rows[0][9], rows[3][9]].map(plain)).toEqual(['0 at 4.00k/s', '4800 at 4.00k/s (480 ms*)']);
-  expect(firstAnswer({ ...result, survival: short })).toContain('The safe setting lost nothing at 4.00k/s.');
+  expect([rows[0][9], rows[3][9]].map(plain)).toEqual(['0 at 4.00k/s', '4800* at 4.00k/s']);
+  expect(firstAnswer({ ...result, survival: short })).toContain('acks=all with flush=sync lost nothing at 4.00k/s.');
   for (const line of resultText({ ...result, survival: short }).split('\n'))
     expect(line.length).toBeLessThanOrEqual(80);
 });
@@ -228,8 +234,8 @@ test('the losses are stated at the rate that the run chose, and come from that r
   });
   // The faults that compare batching lost 480 records under this setting, at 1,000 a second.
   const [{ rows, note }] = tablesOf({ ...result, survival: chosen });
-  expect(plain(rows[3][9])).toBe('240 (480 ms*)');
-  expect(note).toContain('at 500/s each');
+  expect(plain(rows[3][9])).toBe('240*');
+  expect(note).toContain('at 500 records/s');
 });
 
 test('a rate is shown as the range of its rounds, and its bar has a line for that range', async () => {
@@ -253,7 +259,7 @@ test('a run without faults claims no loss and no safety', async () => {
   const result = { ...(await rankedResult()), survival: [], lossByBatching: [] };
   expect(resultText(result)).toContain('acks=1 can lose');
   expect(resultText(result)).not.toContain('lost nothing');
-  expect(resultPage(result)).not.toContain('What it loses');
+  expect(resultPage(result)).not.toContain('Records lost after');
 });
 
 test('the rates of a single round at full speed are not shown', async () => {

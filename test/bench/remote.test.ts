@@ -4,6 +4,10 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { connectRemote } from '../../bench/remote/flags.js';
+import { planFrom } from '../../bench/plan/options.js';
+import { fittedTo } from '../../bench/remote/fitted-plan.js';
+import { KafkaClient } from '../../bench/remote/kafka-client.js';
+import { BatchBuilder } from '../../src/record/batch-builder.js';
 import { readResult } from '../../bench/result/read-result.js';
 import { compiled } from '../../harness/package-root.js';
 import { listenKafka } from '../../src/exports/kafka.js';
@@ -123,7 +127,7 @@ test('--kafka logs in over TLS with each SASL mechanism, and reports why a login
     await expect(connect(flags)).rejects.toThrow('--tls and --sasl flags');
 });
 
-test.each(['--faults kill-all', '--survival every', '--round-trip 5', '--flush sync'])(
+test.each(['--faults kill-all', '--survival every', '--round-trip 5', '--far-replica 70'])(
   '--kafka refuses %s',
   async (flag) => {
     const { code, stderr } = await varve('bench', '--kafka', addressOf('kafka'), ...flag.split(' '));
@@ -133,3 +137,41 @@ test.each(['--faults kill-all', '--survival every', '--round-trip 5', '--flush s
     ]);
   },
 );
+
+test('--flush sync,none compares flush.messages=1 with the default of a Kafka cluster, with idempotent producers', async () => {
+  const created = vi.spyOn(KafkaClient.prototype, 'createTopic');
+  const configs: unknown[] = [];
+  const { deleteTopic } = KafkaClient.prototype;
+  vi.spyOn(KafkaClient.prototype, 'deleteTopic').mockImplementation(async function (topic) {
+    configs.push(
+      `${topic.replace(/^varve-bench-\w+-/, '')} ${(await this.describeTopic(topic)).configs['flush.messages'] === '1'}`,
+    );
+    return deleteTopic.call(this, topic);
+  });
+  const finished = vi.spyOn(BatchBuilder.prototype, 'finishCompressed');
+  onTestFinished(() => void vi.restoreAllMocks());
+  const flags = '--flush sync,none --seconds 0.05 --warmup 0 --window 8'.split(' ');
+  const { code, stdout, stderr } = await varve('bench', '--kafka', addressOf('kafka'), ...flags, '--json', json);
+  expect(code, stderr + stdout).toBe(0);
+  expect(created).toHaveBeenCalledTimes(4);
+  expect(configs).toEqual(expect.arrayContaining(['sync-1x1 true', 'sync-12x1 true']));
+  expect(finished.mock.calls.some(([, producer]) => producer?.baseSequence > 0)).toBe(true);
+  expect(stdout).toMatch(/^all +flush\.messages=1 .*\nall +default /m);
+  expect(stdout.replace(/\s+/g, ' ')).toContain('idempotence on, 1 broker.');
+  expect(readResult(json)).toMatchObject({ failed: false, problems: [] });
+});
+
+test.each([
+  ['--flush async', '--flush: with --kafka, give sync'],
+  ['--replicas 1,3', "--replicas: 3 is more than the cluster's brokers, which are 1"],
+  ['--min-insync 1,2', '--min-insync: 2 is more than the replication factor, which is 1'],
+])('--kafka with %s is refused before any load', async (flag, message) => {
+  const { code, stderr } = await varve('bench', '--kafka', addressOf('kafka'), ...flag.split(' '));
+  expect([code, stderr]).toEqual([2, expect.stringContaining(message)]);
+});
+
+test('a cluster that gives out no producer ids is measured without idempotence, unless that is asked for', async () => {
+  const cluster = { client: { nodes: 3, allowsIdempotence: async () => false }, close: async () => {} };
+  expect((await fittedTo(cluster, planFrom({}, 'kafka'))).variants).toEqual([{ idempotence: false }]);
+  await expect(fittedTo(cluster, planFrom({ idempotence: 'on,off' }, 'kafka'))).rejects.toThrow('no producer id');
+});

@@ -69,7 +69,7 @@ describe('the page', () => {
       lossByBatching: [],
       survival: result.survival.map((one) => ({ ...one, verified: CLEAN })),
     });
-    expect(losses).toEqual(['0', ...Array(5).fill(expect.stringMatching(/^0, but can lose/))]);
+    expect(losses).toEqual(['0', ...Array(5).fill(expect.stringMatching(/^0 this time/))]);
   });
 
   test('does not show a setting as safe that violated its guarantee', () => {
@@ -138,7 +138,7 @@ describe('the terminal', () => {
       .trim()
       .split('\n');
     for (const line of lines) expect(line.length, line).toBeLessThanOrEqual(100);
-    expect(lines.slice(-22).filter((line) => /^(Which|Workload)/.test(line))).toHaveLength(4);
+    expect(lines.slice(-22).filter((line) => /^(Which|The next two answers)/.test(line))).toHaveLength(4);
   });
 
   test('shows what a setting may lose, even if no injected fault could cause that loss', () => {
@@ -294,7 +294,7 @@ describe('the recommended settings', () => {
       ['100 ms linger, same batch size', 'batch.size=16384\nlinger.ms=100'],
       ['zstd', 'compression.type=zstd'],
     ]);
-    expect(resultText(result)).toContain('On Kafka, acks=all waits for no fsync');
+    expect(resultText(result)).toContain('On Kafka, acks=all waits for all in-sync replicas');
   });
 
   test.each([{ failed: true }, { distortions: ['throttled'] }])('are withheld from a run with %j', (flaw) => {

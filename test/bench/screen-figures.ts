@@ -12,7 +12,7 @@ function printedNumbers(screen: string) {
     // The settings that name a row, and the name of a limit, are no figures.
     const figures = row
       .replace(/^(?:(?:all|1|0) +\w+(?: +(?:1|16k|256k) +(?:none|lz4|zstd))?|acks=\S+|\d+ ms, .*? {2})/, '')
-      .replace(/\d+ (?:record|KiB|[GM]bit\/s|batches)|last \d+ ms|lz4/g, '')
+      .replace(/\d+ (?:record|KiB|[GM]bit\/s)|(?<!\()last \d+ ms|lz4/g, '')
       .replaceAll('\u202f', '');
     return [...figures.matchAll(/(\d+(?:\.(\d+))?)([kM]?)/g)].map(([text, digits, decimals = '', unit]) => ({
       text: `${text} in "${row}"`,
