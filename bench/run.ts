@@ -2,7 +2,6 @@
  * The order of a run's parts, which is the same for every preset. Each part skips what its plan lacks, and what the findings already have, so
  * a resumed run takes the same path. Everything that a run starts is ended, and everything that it writes is removed, with its workspace.
  */
-import { availableParallelism } from 'node:os';
 import { findPowerSupply } from '../harness/power/power-supply.js';
 import { Progress, type StepKinds } from '../harness/report/progress.js';
 import { invariant } from '../src/errors/errors.js';
@@ -75,7 +74,7 @@ class Run {
     this.#run = run;
     this.#planned = planned;
     this.#clusters = new Clusters(run);
-    this.#single = new SingleProducer(run.plan, run.findings, run.progress, this.#clusters.measure);
+    this.#single = new SingleProducer(run.plan, run.findings, run.progress, this.#clusters.measureUndisturbed);
   }
 
   async execute(): Promise<BenchResult> {
@@ -137,25 +136,13 @@ class Run {
     await this.#judged('the rounds at a fixed rate', () => this.#single.timeSteadyLoads());
   }
 
-  /**
-   * Measures a part of the main table, and saves it. The table has so few rounds that a disturbed one would spoil it. Such a round is
-   * measured once more if the other programs have stopped, and otherwise makes the run invalid.
-   */
+  /** Measures a part of the main table, and saves it. The table has so few rounds that a disturbed one makes the run invalid. */
   async #judged(name: string, measure: () => Promise<void>): Promise<void> {
-    const { findings, progress } = this.#run;
-    const attempt = async (): Promise<string | undefined> => {
-      const before = findings.othersCpuPercents.length;
-      await measure();
-      return busyProblem(findings.othersCpuPercents.slice(before));
-    };
-    const discard = findings.markSpeeds();
-    let problem = await attempt();
-    if (problem !== undefined && (await readFreeCores()) === availableParallelism()) {
-      progress.note(`other programs disturbed ${name}, so it is measured again`);
-      discard();
-      problem = await attempt();
-    }
-    if (problem !== undefined) findings.problems.push(`${name}: ${problem}`);
+    const { othersCpuPercents, problems } = this.#run.findings;
+    const before = othersCpuPercents.length;
+    await measure();
+    const problem = busyProblem(othersCpuPercents.slice(before));
+    if (problem !== undefined) problems.push(`${name}: ${problem}`);
     this.#run.save();
   }
 

@@ -56,8 +56,9 @@ export function limitNote(rows: readonly { readonly limitedBy?: Limit | undefine
   );
 }
 
-export function roundsText(rounds: number): string {
-  return rounds === 1 ? 'One round so far' : `Ranges span ${rounds} rounds`;
+/** @param counts the rounds of each of a table's loads */
+export function roundsText(...counts: number[]): string {
+  return Math.max(...counts) === 1 ? 'One round so far' : `Ranges span ${spanText(counts, String)} rounds`;
 }
 
 /** The cells under `RANKING_HEAD`, for each row. */
@@ -92,7 +93,7 @@ export function batchingTables(result: Report): TextTable[] {
       head: [...left, ...RANKING_HEAD],
       rows,
       leftColumns: left.length,
-      note: `One producer with acks=all, at full speed. ${roundsText(shown[0]!.rows[0]!.rates.length)}; "same" is within ${Math.round(100 * (RANKED_BEYOND - 1))} %. ${limitNote(shown.flatMap((one) => one.rows))}`.trim(),
+      note: `One producer with acks=all, at full speed. ${roundsText(...shown.map((one) => one.rows[0]!.rates.length))}; "same" is within ${Math.round(100 * (RANKED_BEYOND - 1))} %. ${limitNote(shown.flatMap((one) => one.rows))}`.trim(),
     },
   ];
 }

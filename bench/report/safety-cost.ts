@@ -110,7 +110,7 @@ export function speedNote(result: Report, costs: SafetyCosts): string {
     ...columns.map((column) => producerText(column, costs)),
     `Records/s are at full speed, and count replicated records. ${limitNote(rows.flatMap((row) => row.throughputs))}`,
     `The p50s${shownFaults(result).length > 0 ? ' and losses' : ''} use the producer of "${firstProducer}". One write: it waits for each ack.${steady}`,
-    `${roundsText(columns[0]!.rows[0]!.rates.length)}. ${environmentText(result, settings)}`,
+    `${roundsText(...columns.map((one) => one.rows[0]!.rates.length))}. ${environmentText(result, settings)}`,
   ];
   return lines
     .filter(Boolean)

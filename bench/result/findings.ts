@@ -56,13 +56,6 @@ export class Findings {
   /** Loads started so far; each gets distinct records. */
   loads = 0;
 
-  /** @returns a function that discards the single producer's figures that are measured from now on. Failures and warnings stay */
-  markSpeeds(): () => void {
-    const { lightLoads, rankings, rankingRounds, writerLatencies } = this;
-    const marked = structuredClone({ lightLoads, rankings, rankingRounds, writerLatencies });
-    return () => void Object.assign(this, marked);
-  }
-
   addFloor(floor: FloorKind, round: FloorResult['rounds'][number]): void {
     const same = this.floors.find(({ rounds: _, ...kind }) => isDeepStrictEqual(kind, floor));
     if (same === undefined) this.floors.push({ ...floor, rounds: [round] });

@@ -18,8 +18,12 @@ type Measured = Pick<CellRound, 'yardstickMs' | 'othersCpuPercent'>;
 export function marksOf(round: Measured, storage: CellResult['floor'], usualMs: number): RoundMark[] {
   const marks: RoundMark[] = [];
   if (storage === 'disk' && round.yardstickMs > SLOW_DISK * usualMs) marks.push('slow disk');
-  if ((round.othersCpuPercent ?? 0) > OTHERS_PERCENT) marks.push('busy machine');
+  if (isDisturbed(round.othersCpuPercent)) marks.push('busy machine');
   return marks;
+}
+
+export function isDisturbed(othersCpuPercent = 0): boolean {
+  return othersCpuPercent > OTHERS_PERCENT;
 }
 
 /** The unmarked rounds, or all if every one is marked. */
@@ -38,13 +42,13 @@ export interface MarkNotes {
 
 /** Says how busy other programs kept the machine. @param percents their share of the CPU in each measurement */
 function othersText(percents: readonly number[]): string {
-  const busy = percents.filter((percent) => percent > OTHERS_PERCENT);
+  const busy = percents.filter(isDisturbed);
   return `other programs used ${Math.round(median(busy))} % of the CPU (median) in ${busy.length} of ${percents.length} measurements`;
 }
 
 /** Why these measurements are invalid, if other programs disturbed most of them. */
 export function busyProblem(percents: readonly number[]): string | undefined {
-  const isBusy = 2 * percents.filter((percent) => percent > OTHERS_PERCENT).length > percents.length;
+  const isBusy = 2 * percents.filter(isDisturbed).length > percents.length;
   return isBusy ? `${othersText(percents)}: repeat the run on an idle machine` : undefined;
 }
 

@@ -1,24 +1,24 @@
 /** The clusters of a run, one for each environment, or the user's own. It starts them, warms them up, loads them and stops them. */
+import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { untilReady } from '../../harness/server-process.js';
 import { parseBrokers } from '../../src/input/address.js';
 import { BenchCluster, NODES } from '../cluster/cluster.js';
 import { FAR_NODE, machinesOf, NEAR_NODE } from '../cluster/far-node.js';
 import type { FloorCluster } from '../floor/floor-cluster.js';
+import { readFreeCores } from '../machine/free-cores.js';
 import type { RecordSource } from '../payload/record-source.js';
 import type { BenchEnvironment, EnvironmentName } from '../plan/environments.js';
 import { type BenchPlan, type CellSettings, cellName, cellsOf, remoteOf, windowOf } from '../plan/plan.js';
 import { rankingsOf, runningEnvironments } from '../plan/rankings.js';
 import { KafkaClient } from '../remote/kafka-client.js';
-import { groupBy } from '../result/losses.js';
+import { isDisturbed } from '../result/round-marks.js';
 import { measureCell, measureFloor, measureRemote, type Sender } from '../round/round.js';
 import { firstLoadSeconds } from '../round/rounds.js';
 import type { Measure } from '../round/steady-loads.js';
 import type { RunState } from './state.js';
 
 const FIRST_LOAD_SLICE_SECONDS = 0.25;
-/** The warm-up of the Kafka listeners, as a share of that of their clusters. */
-const LISTENER_SHARE = 0.5;
 /** A baseline reaches its full rate within this time. A cold one would flatter Varve, and add noise to `compare`. */
 const FLOOR_FIRST_LOAD_SECONDS = 1.5;
 
@@ -93,6 +93,17 @@ export class Clusters {
     return measureCell(cluster, plan, cell, nextSource(), { kafka });
   };
 
+  /**
+   * As `measure`, for the main table, which has so few rounds that one disturbed measurement would spoil a row. Such a measurement is
+   * repeated once, if the other programs have stopped since. One that found a fault is always kept.
+   */
+  readonly measureUndisturbed: Measure = async (plan, cell) => {
+    const measured = await this.measure(plan, cell);
+    const isClean = measured.fault === undefined && measured.errors === 0;
+    if (!plan.oneChange || !isClean || !isDisturbed(measured.othersCpuPercent)) return measured;
+    return (await readFreeCores()) === availableParallelism() ? this.measure(plan, cell) : measured;
+  };
+
   /** Warms up the baselines, and those of these environments that have had no load yet. */
   async warmUp(names: readonly EnvironmentName[], floors: Iterable<FloorCluster> = []): Promise<void> {
     const run = this.#run;
@@ -118,13 +129,11 @@ export class Clusters {
       const { fault } = await this.measure(plan, cell);
       if (fault !== undefined) run.findings.failures.push(`${cellName(cell)}, before the first round: ${fault}`);
     }
-    // The Kafka listener has code of its own to compile.
+    // The Kafka listener has code of its own to compile, for each setting, and its topics are new.
     const ofListener = javaRows(plan).filter(({ environment = 'local' }) => cold.includes(environment));
-    const byCluster = groupBy(ofListener, ({ environment, farReplicaMs }) => `${environment} ${farReplicaMs}`);
-    for (const [cell] of run.options.remote ? [] : byCluster) {
-      const measured = await this.measure({ ...plan, seconds: (LISTENER_SHARE * seconds) / byCluster.length }, cell!);
-      if (measured.fault !== undefined)
-        run.findings.failures.push(`${cellName(cell!)}, before the first round: ${measured.fault}`);
+    for (const cell of run.options.remote ? [] : ofListener) {
+      const { fault } = await this.measure({ ...plan, seconds: seconds / ofListener.length }, cell);
+      if (fault !== undefined) run.findings.failures.push(`${cellName(cell)}, before the first round: ${fault}`);
     }
   }
 }
