@@ -185,11 +185,14 @@ class Administration implements AdminRequests, Requester {
 
   create(name: string, settings: NewQueue): Promise<boolean> {
     this.#authorize(name, 'admin');
-    if (settings?.deadLetterQueue !== undefined) {
-      this.#authorize(name, 'consume');
-      this.#authorize(settings.deadLetterQueue, 'produce');
-    }
+    if (settings?.deadLetterQueue !== undefined) this.#authorizeDeadLetters(name, settings.deadLetterQueue);
     return createQueue(this.#engine, this, name, settings);
+  }
+
+  /** Dead letters carry a queue's messages to another queue, so setting their target needs the rights to do that by hand. */
+  #authorizeDeadLetters(name: string, target: string): void {
+    this.#authorize(name, 'consume');
+    this.#authorize(target, 'produce');
   }
 
   async delete(name: string, ifUnused: boolean, ifEmpty: boolean): Promise<number> {
@@ -221,10 +224,7 @@ class Administration implements AdminRequests, Requester {
       );
     const given = Object.entries(changes).map(([setting, value]) => [setting, value ?? undefined]);
     const wanted = revisionOf({ ...current, ...Object.fromEntries(given), revision: (current.revision ?? 0) + 1 });
-    if (changes.deadLetter) {
-      this.#authorize(name, 'consume');
-      this.#authorize(changes.deadLetter.queue, 'produce');
-    }
+    if (changes.deadLetter) this.#authorizeDeadLetters(name, changes.deadLetter.queue);
     const { queue } = await this.#engine.declareFor(this.origin, name, wanted);
     if (!isDeepStrictEqual(revisionOf(queue.settings), wanted))
       throw new VarveError(

@@ -413,12 +413,7 @@ const REMOVED = [
   ['command-queue', COMMANDS, '\n    this.#authorize(name, operation);', 'varve queue peeks: a queue'],
   ['command-create', COMMANDS, "this.#authorize(name, 'admin');", 'varve queue neither'],
   ['command-forwarding', COMMANDS, "this.#authorize(name, 'consume');", 'varve queue neither'],
-  [
-    'command-target',
-    COMMANDS,
-    "this.#authorize(settings.deadLetterQueue, 'produce');",
-    'varve queue dead-letters to it: a queue',
-  ],
+  ['command-target', COMMANDS, "this.#authorize(target, 'produce');", 'varve queue dead-letters to it: a queue'],
 ];
 
 export const rightsMutants = [
