@@ -77,6 +77,7 @@ import {
   deleteTopic,
   describeCluster,
   describeTopics,
+  ensureTopic,
   listTopics,
   type TopicChanges,
   type TopicDefaults,
@@ -148,6 +149,15 @@ export class Admin {
    */
   createTopic(name: string, options: CreateTopicOptions = {}): Promise<void> {
     return createTopic(this.#cluster, checkTopic(name), options);
+  }
+
+  /**
+   * Creates a topic unless it exists. An existing topic keeps its own settings, which the result shows. It waits up to
+   * `requestTimeoutMs` for enough nodes to join, so a program can call it at every start.
+   * @throws VarveError as `createTopic`, but never TOPIC_EXISTS; UNKNOWN_TOPIC if the topic was deleted at once
+   */
+  ensureTopic(name: string, options: CreateTopicOptions = {}): Promise<TopicSummary> {
+    return ensureTopic(this.#cluster, checkTopic(name), options, this.options.requestTimeoutMs);
   }
 
   /**

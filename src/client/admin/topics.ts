@@ -9,6 +9,7 @@ import {
   type TopicDefaults,
   type TopicSettings,
 } from '../../cluster/topic-commands.js';
+import { retry } from '../../concurrency/retry.js';
 import { VarveError } from '../../errors/errors.js';
 import { type DescribeClusterReplyHeader, type DescribeTopicsReplyHeader, FrameType } from '../../rpc/protocol.js';
 import { allTopicPages } from '../../rpc/pages.js';
@@ -78,6 +79,24 @@ export interface ClusterDescription {
 
 export async function createTopic(cluster: ClusterClient, name: string, options: CreateTopicOptions): Promise<void> {
   await command(cluster, createCommand(name, cluster.environment.randomBytes(16).toString('hex'), options));
+}
+
+export async function ensureTopic(
+  cluster: ClusterClient,
+  name: string,
+  options: CreateTopicOptions,
+  timeoutMs: number,
+): Promise<TopicSummary> {
+  // Reading first lets a client without the right to create topics use one that exists.
+  const [existing] = await listTopics(cluster, [name]);
+  if (existing !== undefined) return existing;
+  const policy = { when: ({ code }: VarveError): boolean => code === 'NOT_ENOUGH_NODES', timeoutMs };
+  await retry(cluster.environment, policy, () => createTopic(cluster, name, options)).catch((error: unknown) => {
+    if (!(error instanceof VarveError && error.code === 'TOPIC_EXISTS')) throw error;
+  });
+  const [created] = await listTopics(cluster, [name]);
+  if (created === undefined) throw unknownTopic(name);
+  return created;
 }
 
 export async function deleteTopic(cluster: ClusterClient, name: string): Promise<void> {

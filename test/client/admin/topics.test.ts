@@ -19,6 +19,19 @@ test('a producer that started before its topic was created can write to it', asy
   expect(await admin.listTopics()).toMatchObject([{ name: 'orders', partitions: 2, settings: { flush: 'async' } }]);
 });
 
+test('ensureTopic creates a topic once, whoever calls it, and an existing topic keeps its settings', async () => {
+  const cluster = await simulateCluster(1);
+  const [admin, other] = [cluster.admin(), cluster.admin()];
+  const [first, second] = await Promise.all(
+    [admin, other].map((each) => each.ensureTopic('orders', { partitions: 2 })),
+  );
+  expect(first).toMatchObject({ name: 'orders', partitions: 2 });
+  expect(second).toEqual(first);
+  expect(await admin.ensureTopic('orders', { partitions: 5, flush: 'none' })).toEqual(first);
+  await expect(admin.ensureTopic('x', { replicas: 2 })).rejects.toMatchObject({ code: 'NOT_ENOUGH_NODES' });
+  await expect(admin.ensureTopic('x', { segmentBytes: 1 })).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' });
+});
+
 test('invalid and outdated requests are refused with an error code', async () => {
   const cluster = await simulateCluster(1);
   const admin = cluster.admin();
