@@ -79,15 +79,15 @@ export async function produce({ varve, brokers }, topic, records, options) {
 
 /**
  * The controller and the committed offsets take a snapshot only after 16 MiB of commands, and the release has no call that asks
- * for one. Their machines are found by watching `submit`.
+ * for one. Their machines are found by watching `submitChange`.
  */
 function watchInternalMachines({ ledgers }) {
   const machines = new Set();
   const prototype = Object.getPrototypeOf(ledgers[0]);
-  const { submit } = prototype;
-  prototype.submit = function (command, ...rest) {
+  const { submitChange } = prototype;
+  prototype.submitChange = function (command, ...rest) {
     if (!ledgers.includes(this)) machines.add(this);
-    return submit.call(this, command, ...rest);
+    return submitChange.call(this, command, ...rest);
   };
   return async () => {
     const leaders = [...machines].filter((machine) => machine.isLeading);

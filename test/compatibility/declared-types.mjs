@@ -16,6 +16,8 @@ const INTERNAL = new Set([
   'new ClusterQuotas',
   'new amqp:ExchangeAccess',
   'new broker:BrokerConnection',
+  // Only `table.streams` constructs this.
+  'new table:TableStreams',
   // Only the simulator implements this, and no function of the package takes one.
   'torture:TrialClient{}',
 ]);
@@ -73,6 +75,12 @@ function mayBeInternal({ path }) {
   return marksInternals.get(path);
 }
 
+/** The parts of an intersection, or the types that a class or an interface extends, directly or through others. */
+function ancestorsOf(type) {
+  const bases = type.isClassOrInterface() ? type.getBaseTypes() : [];
+  return (type.isIntersectionType() ? type.getTypes() : bases).flatMap((part) => [part, ...ancestorsOf(part)]);
+}
+
 function flatten(checker, exported, folders, publicMembers) {
   const facts = new Set();
   const names = new Map(exported.toReversed().map(({ symbol, name }) => [symbol.id, name]));
@@ -110,11 +118,7 @@ function flatten(checker, exported, folders, publicMembers) {
       (type.isObjectType() && (!symbol || symbol.name.startsWith('__') || isOurs(symbol)))
     ) {
       // A type that extends one from the release may replace it.
-      for (const part of type.isIntersectionType()
-        ? type.getTypes()
-        : type.isClassOrInterface()
-          ? type.getBaseTypes()
-          : []) {
+      for (const part of ancestorsOf(type)) {
         if (parents.length > 0 && names.has(part.getSymbol()?.id)) describe(path, part);
       }
       members(path, type, parents);

@@ -60,7 +60,8 @@ test.each([
   ['ff6b3ee6', 'killed', 8, FEATURE_LEVEL],
   ['bd36b829', 'killed', 9, FEATURE_LEVEL],
   ['fcf866be', 'killed', 10, FEATURE_LEVEL],
-  ...sized([], ['bd50aefe', 'cf3264a6', 'ff6b3ee6', 'bd36b829', 'fcf866be']).map((release) => [
+  ['af88ea51', 'killed', 11, FEATURE_LEVEL],
+  ...sized([], ['bd50aefe', 'cf3264a6', 'ff6b3ee6', 'bd36b829', 'fcf866be', 'af88ea51']).map((release) => [
     release,
     'clean',
     FEATURE_LEVEL,

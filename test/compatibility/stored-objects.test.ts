@@ -27,7 +27,7 @@ async function start(folder: string, options = {}) {
   return tiered;
 }
 
-describe.each(['bd50aefe', 'cf3264a6', 'ff6b3ee6', 'bd36b829', 'fcf866be'])('release %s', (release) => {
+describe.each(['bd50aefe', 'cf3264a6', 'ff6b3ee6', 'bd36b829', 'fcf866be', 'af88ea51'])('release %s', (release) => {
   test('a tiered topic is read whole and continued, and a new backup replaces its old ones', async () => {
     const { folder, expected } = unpack(release);
     const tiered = await start(folder);

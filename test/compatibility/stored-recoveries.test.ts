@@ -55,6 +55,7 @@ test.each([
   ['refilling', 'the partner returns', {}],
   ['refilling', 'the partner returns to an attempt of 0.5.0', { release: 'bd36b829' }],
   ['refilling', 'the partner returns to an attempt of 0.6.0', { release: 'fcf866be' }],
+  ['refilling', 'the partner returns to an attempt of 0.7.0', { release: 'af88ea51' }],
   ...sized(
     [],
     [
@@ -63,6 +64,7 @@ test.each([
       ['refilling', 'the partner stays away', { absent: PARTNER }],
       ['fenced', 'the partner returns to an attempt of 0.5.0', { release: 'bd36b829' }],
       ['fenced', 'the partner returns to an attempt of 0.6.0', { release: 'fcf866be' }],
+      ['fenced', 'the partner returns to an attempt of 0.7.0', { release: 'af88ea51' }],
       ['refilling', 'the partner stays away from an attempt of 0.5.0', { release: 'bd36b829', absent: PARTNER }],
     ],
   ),
