@@ -40,6 +40,50 @@ function hasClosedInDoubt(steps) {
   return false;
 }
 
+const itemsOf = (list) => (list === '[]' ? [] : list.slice(1, -1).split(', '));
+/** A message and its queue, such as `m2 queue://a`. */
+const copyOf = (item) => item.split(' ', 2).join(' ');
+
+/** Whether the application has received this copy as often as its policy allows, and ActiveMQ has counted fewer of those deliveries. */
+function hasUsedItsRetries(copy, { earlier, earlierLines, earlierExpected }) {
+  const receipts = [...earlier.keys()].filter(
+    (at) => earlier[at].op === 'receive' && copyOf(earlierLines[at]) === copy,
+  );
+  if (receipts.length <= earlier[0].maxRedeliveries) return false;
+  const countIn = (lines) => Number(/ delivery=(\d+)/.exec(lines[receipts.at(-1)])?.[1] ?? 1);
+  return countIn(earlierLines) > countIn(earlierExpected) && countIn(earlierLines) <= receipts.length;
+}
+
+/** The messages that only ActiveMQ had left in a queue, and that have used their retries. */
+function exhaustedAtDrain(line, expected, place) {
+  const drained = itemsOf(line).map(copyOf);
+  return itemsOf(expected).filter((item) => !drained.includes(copyOf(item)) && hasUsedItsRetries(copyOf(item), place));
+}
+
+/** Moves such messages from Varve's dead letters back into their queues. One that is no dead letter either shows as lost. */
+function withExhaustedInQueues(line, place) {
+  const { step, earlier, earlierLines, earlierExpected, isReference, expected } = place;
+  if (isReference || !line.startsWith('[')) return line;
+  if (step.op === 'drain') {
+    const items = itemsOf(line);
+    for (const item of exhaustedAtDrain(line, expected, place)) {
+      const next = items.findIndex((each) => compareMessages(numberOf(item), numberOf(each), earlier) < 0);
+      items.splice(next < 0 ? items.length : next, 0, item);
+    }
+    return `[${items.join(', ')}]`;
+  }
+  if (step.op !== 'dead letters') return line;
+  const letters = itemsOf(line);
+  const drains = [...earlier.keys()].filter((at) => earlier[at].op === 'drain');
+  for (const item of drains.flatMap((at) => exhaustedAtDrain(earlierLines[at], earlierExpected[at], place))) {
+    const [id, queue] = item.split(' ');
+    const at = letters.findIndex((letter) => `${letter} `.startsWith(`${id} queue://ActiveMQ.DLQ from=${queue} `));
+    if (at < 0) letters.push(`${id} is lost`);
+    else letters.splice(at, 1);
+  }
+  return `[${letters.join(', ')}]`;
+}
+
 /** The order of a queue: by priority, and then as sent. */
 function compareMessages(a, b, steps) {
   const priorityOf = (number) => steps.find((step) => step.number === number).priority;
@@ -82,6 +126,12 @@ export default [
       const hasClosed = first >= 0 && earlier.slice(first).some(({ op }) => op === 'close' || op === 'reconnect');
       return hasClosed || hasClosedInDoubt(earlier) ? withoutExtraDeliveries(line, place) : line;
     },
+  },
+  {
+    difference: 'A delivery that ActiveMQ fails to mark also counts towards `maximumRedeliveries`',
+    notice:
+      'A message that the application has received as often as its policy allows goes to `ActiveMQ.DLQ`. ActiveMQ delivers it once more for each mark that it has missed',
+    mask: withExhaustedInQueues,
   },
   {
     difference: 'A closing connection counts a delivery once',

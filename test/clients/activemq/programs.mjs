@@ -139,7 +139,7 @@ function generate(random, hasKill) {
 const sendOf = (number, to) => ({ op: 'send', number, to, priority: 4, ttlMs: 0 });
 const openOf = (consumer, from, mode) => ({ op: 'open', consumer, from, mode });
 const RECEIVE = { op: 'receive', consumer: 0 };
-const [CRASHED, CLOSED] = ['queue://crashed', 'queue://closed'];
+const [CRASHED, CLOSED, RETRIED] = ['queue://crashed', 'queue://closed', 'queue://retried'];
 
 /** A worker gets a message and acknowledges nothing. Its successor allows no retry, and must still see the messages, marked. */
 const written = {
@@ -169,6 +169,22 @@ const written = {
     [{ op: 'reconnect' }],
     [openOf(0, CLOSED, 'client')],
     [RECEIVE, `m1 ${CLOSED} delivery=2`],
+  ],
+  // The closing connection names the other consumer's message as the last one seen. ActiveMQ then delivers m1 three times.
+  'one-retry-across-connections': [
+    [{ op: 'start', kind: 'queue', prefetch: 10, maxRedeliveries: 1, failover: false }],
+    [openOf(0, RETRIED, 'individual')],
+    [openOf(1, `${RETRIED}.other`, 'auto')],
+    [sendOf(1, RETRIED)],
+    [RECEIVE, `m1 ${RETRIED}`],
+    [sendOf(2, `${RETRIED}.other`)],
+    [{ ...RECEIVE, consumer: 1 }, `m2 ${RETRIED}.other`],
+    [{ op: 'reconnect' }],
+    [openOf(0, RETRIED, 'transacted')],
+    [RECEIVE, `m1 ${RETRIED} delivery=2`],
+    [{ op: 'close', consumer: 0 }],
+    [{ op: 'drain', from: RETRIED }, '[]'],
+    [{ op: 'dead letters', isQuery: true }, `[m1 queue://ActiveMQ.DLQ from=${RETRIED}]`],
   ],
 };
 

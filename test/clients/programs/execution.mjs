@@ -114,6 +114,7 @@ async function execute({ steps }, session, { pace, kill, hasRecovered, isControl
       step,
       earlier,
       earlierLines: [...lines],
+      earlierExpected: expected?.slice(0, at),
       laterLines: expected?.slice(at + 1),
       isAfterKill: earlier.some(({ op }) => op === 'kill'),
     };
