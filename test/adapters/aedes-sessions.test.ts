@@ -136,17 +136,22 @@ test('local delivery goes on during an outage, and acknowledged messages are sto
   const { cluster, a, b } = await start();
   await (await b.join('away', { qos: 1 })).leave();
   const [local, remote] = [await a.join('local', { qos: 1 }), await b.join('remote', { qos: 1 })];
-  // A SUBACK can come before the session's backlog has been read. Until it has, QoS 0 overtakes QoS 1: see the next test.
+  // A SUBACK can come before the session's backlog has been read, and QoS 1 would wait for that read through the outage.
   await until('the backlogs are read', () => a.aedes.clients.local.connected && b.aedes.clients.remote.connected);
   await cluster.stopNode(1);
   const held = a.publish('1');
   for (const text of ['2', '3']) await a.publish(text, { qos: 0 });
   await a.publish('for no session', { topic: 'other' });
-  await eventually(() => expect(local.got()).toEqual(['1', '2', '3']));
+  // The order is promised only within one QoS.
+  const byQos = ({ packets }) =>
+    [0, 1].map((qos) => packets.filter((each) => each.qos === qos).map(({ payload }) => `${payload}`));
+  await eventually(() => expect(byQos(local)).toEqual([['2', '3'], ['1']]));
   await cluster.startNode(1);
   await held;
+  await eventually(() => expect(byQos(remote)).toEqual([['2', '3'], ['1']]));
+  // A session that returned before the messages had reached its host would get those with QoS 0 too, ahead of its backlog.
   const away = await b.join('away');
-  await eventually(() => expect([remote.got(), away.got()]).toEqual([['1', '2', '3'], ['1']]));
+  await eventually(() => expect(away.got()).toEqual(['1']));
 });
 
 test('while a backlog is being read, QoS 0 is delivered, and QoS 1 follows once', async () => {
