@@ -4,3 +4,9 @@ import { type Environment, systemEnvironment } from '../src/system/environment.j
 export function wallClock(now: () => number): Environment {
   return { ...systemEnvironment, now };
 }
+
+/** As `wallClock`, but the monotonic clock moves too, so that a store does not take a move for a wrong clock. */
+export function passingTime(now: () => number): Environment {
+  const start = now();
+  return { ...systemEnvironment, now, monotonic: () => systemEnvironment.monotonic() + now() - start };
+}

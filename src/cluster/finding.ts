@@ -74,7 +74,7 @@ export const FINDINGS = {
   'clock-behind': ['self', 'warning', 'run', 'the clock is behind a stored time, {detail}, so expired records and tombstones may be kept until then. If the clocks are wrong, correct them; otherwise run {command}'],
   'clock-disputed': ['self', 'warning', 'set-clock', "the clocks of the reachable nodes disagree, so tombstones are kept: check NTP, and start the other nodes"],
   'clock-skewed': ['self', 'notice', 'set-clock', "this machine's clock differs by {detail} s from the other nodes', whose time is used instead: check NTP"],
-  'clock-leapt': ['self', 'warning', 'set-clock', 'the clock is far ahead of the last stored time, so retention by age pauses for {detail} minutes: if the clock is wrong, correct it before then'],
+  'clock-leapt': ['self', 'warning', 'set-clock', 'the clock has jumped forward, so retention by age pauses for {detail} minutes: if the clock is wrong, correct it before then'],
   'catching-up': ['partitions', 'unready', 'wait', 'this node has not caught up with the leaders of {names}'],
   'gaining-voters': ['topics', 'unready', 'wait', 'internal logs are still gaining voters: {names}'],
   'access-outdated': ['self', 'unready', 'inspect', "the cluster's users or ACLs have changed, and this node cannot apply the change: check its log, its disk and its connection to the controller's leader"],

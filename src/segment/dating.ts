@@ -4,7 +4,7 @@
  *   uncompared   a majority of the nodes has not answered yet
  *   disputed     the clocks that have answered disagree, and the earliest is in use
  *   behind       the clock is behind a time that the store has trusted
- *   leapt        a clock without peers is far ahead of the last trusted time
+ *   leapt        the clock has stepped forward, or a clock without peers is far ahead of the last trusted time
  */
 export type ClockDoubt = 'uncompared' | 'disputed' | 'behind' | 'leapt';
 

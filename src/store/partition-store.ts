@@ -301,11 +301,22 @@ export class Store {
   }
 
   /**
-   * Opens the log of a partition, creating it if there is none.
+   * Opens the log of a partition, creating it if there is none, and applies its retention.
    * @throws VarveError INVALID_TOPIC, INVALID_ARGUMENT, DISK_FULL, DISK_FAILED, CLOSED
    */
-  openLog(topic: string, partition: number, options: OpenLogOptions = {}): Promise<Log & AsyncDisposable> {
-    return this.#registry.open(topic, partition, options);
+  async openLog(topic: string, partition: number, options: OpenLogOptions = {}): Promise<Log & AsyncDisposable> {
+    const log = await this.#registry.open(topic, partition, options);
+    const { retentionMs, retentionBytes } = log.options;
+    if (options.replicated === true || (retentionMs < 0 && retentionBytes < 0) || this.#refusal !== undefined)
+      return log;
+    // A program may end before the timer's first tick.
+    try {
+      log.rollIfDue();
+      await log.enforceRetention();
+    } catch (error) {
+      if (this.#refusal === undefined) this.#fail(error);
+    }
+    return log;
   }
 
   /** Like `openLog`, for Varve's own code. Its type has the members that the released `Log` must leave optional. @internal */

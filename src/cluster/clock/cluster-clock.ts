@@ -228,7 +228,8 @@ export class ClusterClock {
 
   #report(stepMs: number): void {
     if (Math.abs(stepMs) > TOLERANCE_MS) {
-      const message = 'the clocks of a majority of the nodes have jumped: timers and retention follow them';
+      const message =
+        'the clocks of a majority of the nodes have jumped: timers follow them at once, and retention after a pause';
       this.#onEvent({ level: 'warn', event: 'clock-stepped', details: { stepMs: Math.round(stepMs), message } });
     }
     const { skewMs } = this;

@@ -11,7 +11,7 @@ const REPEATED_WARNING_MS = 1000;
 const CLOCK_DOUBTS = {
   disputed: "the reachable nodes' clocks disagree, and the earliest is used: tombstones and producers are kept",
   behind: 'the clock is behind a time that this node has stored: tombstones and producers are kept',
-  leapt: `the clock is far ahead of the last stored time: retention by age pauses for ${HOLD_MS / 60_000} minutes`,
+  leapt: `the clock has jumped forward: retention by age pauses for ${HOLD_MS / 60_000} minutes`,
 };
 
 export class NodeEvents {

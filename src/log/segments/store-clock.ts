@@ -2,7 +2,7 @@
  * Decides whether a store may rely on its wall clock (docs/reference/deletion.md, "Clocks"). A clock that is behind would make new data
  * look old once it is corrected, and one that is ahead makes all data look old at once.
  *
- * The evidence is the other nodes' clocks, and the latest time at which the store's clock was trusted, which checkpoints preserve.
+ * The evidence is the other nodes' clocks, the monotonic clock, and the latest time at which the store's clock was trusted, which checkpoints preserve.
  */
 import type { Environment } from '../../system/environment.js';
 import type { LogState, SegmentState } from '../../journal/log-state.js';
@@ -10,7 +10,9 @@ import type { ClockDoubt } from '../../segment/dating.js';
 
 /** Clocks that differ by no more than this count as equal. */
 export const CLOCK_TOLERANCE_MS = 2000;
-/** A lone clock that has advanced by more than this at once may be wrong. Less is taken for downtime. */
+/** A clock that gains more than this on the monotonic clock between two readings may be wrong. */
+const STEP_MS = 60_000;
+/** A lone clock that is this far beyond the last trusted time may be wrong, even after a restart. Less is taken for downtime. */
 export const LEAP_MS = 14 * 86_400_000;
 /** How long nothing ages by a clock that may be ahead, so that NTP, a peer or an operator can correct it. */
 export const HOLD_MS = 600_000;
@@ -24,6 +26,8 @@ export interface ClockReading {
   readonly agesAt: number;
 }
 
+type Moment = Pick<ClockReading, 'now' | 'monotonic'>;
+
 export class StoreClock {
   /** Called when the reason for doubt changes. */
   onDoubt: ((reading: ClockReading) => void) | undefined;
@@ -32,8 +36,16 @@ export class StoreClock {
   /** The monotonic time at which `#trusted` was set. */
   #trustedAt: number;
   #doubt: ClockDoubt | undefined;
-  #doubtSince = 0;
+  /** The last result of `#doubtOf`, which knows nothing of steps, and the monotonic time at which it changed. */
+  #cause: ClockDoubt | undefined;
+  #causeSince = 0;
   #leaps = 0;
+  /** The previous reading. Steps count once the nodes have agreed on the time, since agreeing may itself move the clock. */
+  #previous: Moment | undefined;
+  /** The last reading that this process has trusted. */
+  #lastTrusted: Moment | undefined;
+  /** While a forward step is held: the last reading before it, and the monotonic time at which the hold ends. */
+  #step: { readonly before: Moment; readonly until: number } | undefined;
   #wasAccepted = false;
 
   constructor(environment: Environment, logs: Iterable<LogState>) {
@@ -47,7 +59,7 @@ export class StoreClock {
     return this.#trusted;
   }
 
-  /** How often the clock has leapt forward since the store was opened. */
+  /** How often a lone clock has advanced by more than `LEAP_MS` since the store was opened. */
   get leaps(): number {
     return this.#leaps;
   }
@@ -72,21 +84,44 @@ export class StoreClock {
   read(): ClockReading {
     const now = this.#environment.now();
     const monotonic = this.#environment.monotonic();
+    const moment = { now, monotonic };
     let doubt = this.#doubtOf(now, monotonic);
-    const isHoldOver = doubt === this.#doubt && monotonic - this.#doubtSince >= HOLD_MS;
+    if (doubt !== this.#cause) {
+      this.#cause = doubt;
+      this.#causeSince = monotonic;
+      if (doubt === 'leapt') this.#leaps++;
+    }
+    const isHoldOver = monotonic - this.#causeSince >= HOLD_MS;
+    let agesAt = (doubt === 'leapt' || doubt === 'uncompared') && !isHoldOver ? Math.min(now, this.#trusted) : now;
     if (doubt === 'leapt' && isHoldOver) doubt = undefined;
+    this.#watchSteps(moment, doubt);
+    if (this.#step !== undefined) {
+      doubt = 'leapt';
+      agesAt = Math.min(agesAt, this.#step.before.now);
+    }
     if (doubt === undefined) {
       this.#trusted = Math.max(this.#trusted, now);
       this.#trustedAt = monotonic;
+      this.#lastTrusted = moment;
     }
-    const mayBeAhead = (doubt === 'leapt' || doubt === 'uncompared') && !isHoldOver;
-    const reading = { now, monotonic, doubt, agesAt: mayBeAhead ? Math.min(now, this.#trusted) : now };
+    const reading = { now, monotonic, doubt, agesAt };
     if (doubt === this.#doubt) return reading;
     this.#doubt = doubt;
-    this.#doubtSince = monotonic;
-    if (doubt === 'leapt') this.#leaps++;
     this.onDoubt?.(reading);
     return reading;
+  }
+
+  /** Begins a hold at each forward step. The hold ends when its time is over, or the clock is set back to where it was. */
+  #watchSteps(moment: Moment, doubt: ClockDoubt | undefined): void {
+    if (this.#environment.testClock !== undefined) return;
+    const previous = this.#previous;
+    if (previous !== undefined || (doubt !== 'uncompared' && doubt !== 'disputed')) this.#previous = moment;
+    // A clock that was behind and returns to the trusted time is no news.
+    const hasReturned = this.#lastTrusted !== undefined && Math.abs(gainMs(this.#lastTrusted, moment)) <= STEP_MS;
+    if (previous !== undefined && gainMs(previous, moment) > STEP_MS && !hasReturned)
+      this.#step = { before: this.#step?.before ?? previous, until: moment.monotonic + HOLD_MS };
+    if (this.#step === undefined) return;
+    if (moment.monotonic >= this.#step.until || gainMs(this.#step.before, moment) <= STEP_MS) this.#step = undefined;
   }
 
   #doubtOf(now: number, monotonic: number): ClockDoubt | undefined {
@@ -98,6 +133,11 @@ export class StoreClock {
     if (evidence === 'majority' || this.#trusted < 0) return undefined;
     return now - this.#trusted - (monotonic - this.#trustedAt) > LEAP_MS ? 'leapt' : undefined;
   }
+}
+
+/** How far the wall clock has run ahead of the monotonic clock between two readings. */
+function gainMs(from: Moment, to: Moment): number {
+  return to.now - from.now - (to.monotonic - from.monotonic);
 }
 
 /**

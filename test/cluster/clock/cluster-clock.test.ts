@@ -107,7 +107,7 @@ test('a node that was frozen ignores stale clock samples', () =>
     { ...NO_QUEUES, heartbeatMs: 200, topics: [] },
   ));
 
-test('cluster time follows a majority of the node clocks', () =>
+test('timers follow a majority of the node clocks at once, while retention waits', () =>
   SimulatedCluster.run(
     4,
     async (cluster) => {
@@ -115,7 +115,7 @@ test('cluster time follows a majority of the node clocks', () =>
       const state = await timers(cluster);
       for (const id of [2, 3]) cluster.sim(id).machine.wallOffsetMs = HOUR;
       await cluster.sleep(22_000);
-      expect(await state(1)).toEqual({ messages: ['delayed'], hasQueue: false, hasRecord: false });
+      expect(await state(1)).toEqual({ messages: ['delayed'], hasQueue: false, hasRecord: true });
       expect(await skewOf(cluster, 1)).toBe(-3600);
       expect(clockEvents(cluster)).toContain('1 clock-stepped');
     },

@@ -51,6 +51,8 @@ test('records, objects and tombstones with a date in the future age from the com
       return Promise.all(topics.map(async (topic) => (await read(cluster, topic)).includes('null')));
     };
     await shiftClocks(cluster, YEAR_MS);
+    // To a new process, the step looks like downtime.
+    await restart(cluster);
     for (const topic of topics)
       await producer.send({ topic, key: 'k', value: null, timestamp: environment.now() + YEAR_MS });
     await keptAfter(20_000);
@@ -75,4 +77,17 @@ test("clocks that are behind the operator's are not accepted", () =>
     const failure = expect.stringContaining('correct the wrong clocks first');
     expect(await acceptClock(cluster.clusterClient())).toEqual([1, 2, 3].map((node) => ({ node, failure })));
     expect(healthText(cluster.sim(1))).toContain('the clock is behind a stored time');
+  }));
+
+test('seconds of wrong time delete no record, and need no command', () =>
+  simulate(async (cluster) => {
+    await cluster.admin().createTopic('orders', { retentionMs: 7 * 86_400_000 });
+    await write(cluster, 'orders', 'fresh');
+    await shiftClocks(cluster, 10 * 86_400_000);
+    await cluster.sleep(12_000);
+    for (const node of cluster.nodes) expect(healthText(node)).toContain('the clock has jumped forward');
+    await shiftClocks(cluster, -10 * 86_400_000);
+    await cluster.sleep(12_000);
+    expect(await read(cluster, 'orders')).toEqual(['fresh']);
+    expect(cluster.nodes.map(healthText)).toEqual(['', '', '']);
   }));

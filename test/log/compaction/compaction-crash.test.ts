@@ -11,7 +11,7 @@ import { COMPRESSIONS, type RecordInput, type Record as StoredRecord } from '../
 import { Store } from '../../../src/store/partition-store.js';
 import { openStore } from '../../../src/store/store.js';
 import { sized } from '../../size.js';
-import { wallClock } from '../../wall-clock.js';
+import { passingTime } from '../../wall-clock.js';
 import { crashImage, temporaryDirectory } from '../crash-image.js';
 import { pathText } from '../failing-disk.js';
 
@@ -104,7 +104,7 @@ test(`${COUNT} records over ${KEYS} keys: killed before any step, the log holds 
     await store.close();
     rmSync(image, { recursive: true, force: true });
   });
-  const store = await Store.open({ disk, path, bootId: bootId(path), environment: wallClock(() => now) }, STORE);
+  const store = await Store.open({ disk, path, bootId: bootId(path), environment: passingTime(() => now) }, STORE);
   const log = await store.openLog('t', 0, LOG);
   let pending: Promise<unknown>[] = [];
   for (let offset = 0; offset < COUNT; offset += PER_BATCH) {

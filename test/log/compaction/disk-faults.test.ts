@@ -60,6 +60,7 @@ describe('compaction of a store that nobody writes to', () => {
     const environment: Environment = {
       ...systemEnvironment,
       now: () => Date.now() + later,
+      monotonic: () => performance.now() + later,
       every: (ms, task) => {
         maintain = task;
         return systemEnvironment.every(ms, task);

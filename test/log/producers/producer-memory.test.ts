@@ -73,6 +73,8 @@ test('producers expire after 15 minutes only while memory is short', async () =>
   produce(other, 1);
   other.expireProducers();
   const later = Date.now() + 16 * 60_000;
+  const monotonic = vi.spyOn(performance, 'now').mockReturnValue(performance.now() + later - Date.now());
+  onTestFinished(() => monotonic.mockRestore());
   const now = vi.spyOn(Date, 'now').mockReturnValue(later);
   onTestFinished(() => now.mockRestore());
   other.expireProducers();

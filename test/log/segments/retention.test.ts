@@ -15,7 +15,7 @@ import {
   type TimedSegment,
 } from '../../../src/log/segments/retention.js';
 import { BatchBuilder } from '../../../src/record/batch-builder.js';
-import { wallClock } from '../../wall-clock.js';
+import { passingTime } from '../../wall-clock.js';
 import { crashImage, temporaryDirectory } from '../crash-image.js';
 import { Faults, openFailing } from '../failing-disk.js';
 
@@ -108,7 +108,7 @@ class Clock {
 
 async function openAt(path: string, clock: Clock): Promise<Store> {
   const disk = await openDisk(path);
-  const runtime = { disk, path, bootId: 'boot', environment: wallClock(() => clock.now) };
+  const runtime = { disk, path, bootId: 'boot', environment: passingTime(() => clock.now) };
   const options = { create: true, journalFileBytes: MIB, checkpointIntervalMs: 3_600_000 };
   const store = await Store.open(runtime, options);
   onTestFinished(() => store.close());
@@ -208,7 +208,7 @@ test('expired records are deleted from a full disk, although that needs a new se
     path,
     faults,
     { create: true },
-    wallClock(() => clock.now),
+    passingTime(() => clock.now),
   );
   const log = await store.openLog('t', 0, { retentionMs: HOUR });
   await append(log, 1);

@@ -10,7 +10,7 @@ import { temporaryDirectory } from '../crash-image.js';
 const DAY = 86_400_000;
 
 /** A log with a retention of a week, in a store that has seen the right time. */
-async function embedded(firstOffDays = 0) {
+async function embedded(firstOffDays = 0, options = {}) {
   const directory = temporaryDirectory();
   let [elapsed, off] = [0, 0];
   let store: Store;
@@ -25,9 +25,11 @@ async function embedded(firstOffDays = 0) {
       elapsed += downMs;
       program.setClock(offDays);
       store = await openNodeStore(directory, { ...SMALL_STORE, create: true }, environment);
-      log = await store.openLog('events', 0, { retentionMs: 7 * DAY });
+      log = await store.openLog('events', 0, { retentionMs: 7 * DAY, ...options });
     },
     append: () => log.append([{ value: 'record' }]),
+    doubt: () => store.clock.read().doubt,
+    records: () => log.end - log.start,
     async recordsAfter(ms: number) {
       elapsed += ms;
       await store.checkpoint();
@@ -114,4 +116,67 @@ test('a program that runs briefly once a month still frees space', async () => {
     await program.restart(0, 30 * DAY);
   }
   expect(kept).toEqual([1, 2, 2, 2, 2]);
+});
+
+test('retention runs when a log is opened, since a brief program never sees the timer', async () => {
+  const program = await embedded();
+  await program.append();
+  await program.restart(0, 7 * DAY);
+  expect(program.records()).toBe(1);
+  await program.restart(0, 1);
+  expect(program.records()).toBe(0);
+});
+
+test.each([
+  [60_000, 0],
+  [60_001, 1],
+])('after a step of %i ms past its retention, %i records wait', async (stepMs, records) => {
+  const program = await embedded();
+  await program.append();
+  await program.recordsAfter(7 * DAY);
+  program.setClock(stepMs / DAY);
+  expect(await program.recordsAfter(0)).toBe(records);
+});
+
+test('a step that has stood counts as age, but not for the records that were written after it', async () => {
+  const program = await embedded(0, { segmentMs: DAY });
+  await program.append();
+  program.setClock(8);
+  await program.append();
+  expect(await program.recordsAfter(HOLD_MS - 1)).toBe(2);
+  expect(await program.recordsAfter(1)).toBe(1);
+  expect(await program.recordsAfter(7 * DAY - HOLD_MS)).toBe(1);
+  expect(await program.recordsAfter(1)).toBe(0);
+});
+
+test('a second step gets a whole hold of its own', async () => {
+  const program = await embedded();
+  await program.append();
+  program.setClock(1);
+  await program.recordsAfter(0);
+  await program.recordsAfter(HOLD_MS - 1);
+  program.setClock(10);
+  expect(await program.recordsAfter(0)).toBe(1);
+  expect(await program.recordsAfter(HOLD_MS - 1)).toBe(1);
+  expect(await program.recordsAfter(1)).toBe(0);
+});
+
+test('a step is held while the clock is behind a stored time', async () => {
+  const program = await embedded();
+  await program.append();
+  await program.restart(-5);
+  program.setClock(-0.5);
+  await program.recordsAfter(0);
+  expect(program.doubt()).toBe('leapt');
+  await program.recordsAfter(HOLD_MS);
+  expect(program.doubt()).toBe('behind');
+});
+
+test('retention by size goes on during a hold', async () => {
+  const program = await embedded(0, { retentionBytes: 1, segmentMs: DAY });
+  await program.append();
+  program.setClock(2);
+  await program.append();
+  expect(await program.recordsAfter(0)).toBe(1);
+  expect(program.doubt()).toBe('leapt');
 });
