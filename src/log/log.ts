@@ -373,6 +373,8 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
   readonly timedSegments?: readonly TimedSegment[];
   /** The time at which ages are judged: now, or earlier while the clock may be ahead. @internal */
   readonly agesAt?: number;
+  /** How long the log had been idle when it was opened. @internal */
+  readonly downtime?: Downtime;
   /** @see StoreClock.acceptedNow @internal */
   readonly acceptedNow?: number | undefined;
   /** A tiered log's committed upload state, which the log stores as opaque text. A reset removes it. @internal */
@@ -518,4 +520,12 @@ export interface OwnLog extends Required<Omit<Log, 'acceptedNow' | 'remote' | 'c
   readonly acceptedNow: number | undefined;
   readonly remote: string | undefined;
   compactionLimits: CompactionLimits | undefined;
+}
+
+/** The time between a log's last append and its opening, by the wall clock. @internal */
+export interface Downtime {
+  /** 0 if it is unknown. */
+  readonly ms: number;
+  /** The log's end at the opening. */
+  readonly end: number;
 }

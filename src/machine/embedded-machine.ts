@@ -1,6 +1,6 @@
 /** Runs a state machine on an embedded log, which is the only replica and so always the leader. */
 import { VarveError } from '../errors/errors.js';
-import type { Log, ReadViewsResult } from '../log/log.js';
+import type { Downtime, Log, ReadViewsResult } from '../log/log.js';
 import { baseOffsetAt, batchSizeAt } from '../record/record-batch.js';
 import { checkMachineLog, type CommittedLog, type MachineLog } from './machine-log.js';
 import { type MachineOptions, RunningMachine } from './running-machine.js';
@@ -61,6 +61,7 @@ class DurableLog implements CommittedLog {
 
 export class EmbeddedMachineLog implements MachineLog {
   readonly leadingTerm = 0;
+  readonly isLeader = true;
   readonly isReplicated = false;
   readonly log: CommittedLog;
   readonly #log: Log;
@@ -82,6 +83,10 @@ export class EmbeddedMachineLog implements MachineLog {
 
   get maxBatchBytes(): number {
     return this.#log.options.maxBatchBytes;
+  }
+
+  get downtime(): Downtime | undefined {
+    return this.#log.downtime;
   }
 
   get stopped(): VarveError | undefined {

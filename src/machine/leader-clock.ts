@@ -3,34 +3,67 @@
  * was set back or an earlier leader's was ahead. Freezing would stop every timer, so the log's time then advances at
  * half the speed of the monotonic clock until the wall clock has caught up. A large lead would take too long to work off, so
  * it is kept, and timers run at full speed.
+ *
+ * Invariant: while the log's time is ahead, two stamps are never further apart than the moments at which they were made, whichever
+ * replicas made them. A follower counts from the moment at which it applied the last stamp, which is after the leader made it. So a change
+ * of leader can lengthen a duration by the replication delay, but never shortens one.
  */
 import type { Environment } from '../system/environment.js';
+import { type DateOf, type LogTime, logTime, type MachineClock, SAME_DATE } from '../conventions/log-time.js';
 
 const SLOWDOWN = 2;
 const MAX_SLOWED_LEAD_MS = 600_000;
+/** A smaller lead comes from the usual skew between nodes. Ignoring it gives a message the same date in every answer. */
+const MIN_CONVERTED_LEAD_MS = 1000;
 
-export class LeaderClock {
+export class LeaderClock implements MachineClock {
   readonly #environment: Environment;
-  readonly #logTime: () => number;
+  readonly #lastStamp: () => number;
   /** A log timestamp, and the monotonic time at which it was observed. */
   #anchor = { time: 0, seenAt: 0 };
   #slowdown = SLOWDOWN;
 
-  /** @param logTime returns the time of the last applied entry */
-  constructor(environment: Environment, logTime: () => number) {
+  /** @param lastStamp returns the time of the last applied entry */
+  constructor(environment: Environment, lastStamp: () => number) {
     this.#environment = environment;
-    this.#logTime = logTime;
+    this.#lastStamp = lastStamp;
   }
 
-  /** Returns a promise while `now` must not be stamped on an entry yet. A wrong stamp would fire timers, and cannot be taken back. */
-  whenReadable(): Promise<void> | undefined {
-    return this.#environment.whenClockCompared?.();
+  /** The timestamp for a new entry. */
+  stamp(): LogTime {
+    this.#environment.observe?.(this.#lastStamp());
+    return this.now();
   }
 
-  now(): number {
-    this.#environment.observe?.(this.#logTime());
+  now(): LogTime {
     const wall = this.#environment.now();
-    return Math.max(wall, Math.floor(this.#extrapolated(wall)));
+    return logTime(Math.max(wall, Math.floor(this.#extrapolated(wall))));
+  }
+
+  converter(): DateOf {
+    const { leadMs } = this;
+    return leadMs < MIN_CONVERTED_LEAD_MS ? SAME_DATE : (time) => time - leadMs;
+  }
+
+  /** How far the log's time is ahead of the wall clock; normally 0. */
+  get leadMs(): number {
+    const wall = this.#environment.now();
+    return Math.max(0, Math.floor(this.#extrapolated(wall)) - wall);
+  }
+
+  /** Called after a stamped entry was applied or a snapshot restored. A follower drops its own count, which may be ahead of the leader's. */
+  noteStamp(isLeading: boolean): void {
+    if (!isLeading) this.#anchor = { time: 0, seenAt: 0 };
+    this.#extrapolated(this.#environment.now());
+  }
+
+  /**
+   * Counts the time for which the program did not run. That was measured by the wall clock, so it may instead be the correction of a clock
+   * that was behind. Such a correction leaves no lead, which is why no more than the lead is counted.
+   */
+  addDowntime(ms: number): void {
+    const { leadMs } = this;
+    this.#anchor.seenAt -= Math.min(ms, leadMs);
   }
 
   /** Milliseconds until `time`; zero or less if it has come. */
@@ -41,7 +74,7 @@ export class LeaderClock {
 
   #extrapolated(wall: number): number {
     const monotonic = this.#environment.monotonic();
-    const time = this.#logTime();
+    const time = this.#lastStamp();
     const extrapolated = this.#anchor.time + (monotonic - this.#anchor.seenAt) / this.#slowdown;
     const isAhead = this.#anchor.time > 0 && extrapolated >= time;
     const result = isAhead ? extrapolated : time;

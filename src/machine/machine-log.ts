@@ -3,7 +3,7 @@
  * embedded log (embedded-machine.ts).
  */
 import { VarveError } from '../errors/errors.js';
-import type { Log } from '../log/log.js';
+import type { Downtime, Log } from '../log/log.js';
 
 /** The read-only interface to a log's committed records. */
 export type CommittedLog = Pick<Log, 'start' | 'highWatermark' | 'viewsFrom' | 'verifiesFrom' | 'warm' | 'suspect'>;
@@ -18,6 +18,10 @@ export interface MachineLog {
   readonly maxBatchBytes: number;
   /** The term in which this replica leads and has committed an entry; otherwise −1. */
   readonly leadingTerm: number;
+  /** Whether `append` may succeed. That begins with the election, before `leadingTerm` is set. */
+  readonly isLeader: boolean;
+  /** @see Log.downtime */
+  readonly downtime: Downtime | undefined;
   /** Why the log has stopped, if it has. */
   readonly stopped: VarveError | undefined;
   /**

@@ -72,6 +72,8 @@ export class MachineState<Machine extends AnyStateMachine> {
   #isTooLargeToDigest = false;
   /** The next offset to apply. */
   next = 0;
+  /** The offset after the last record that has set the time. Check records and control batches do not. */
+  stampedEnd = 0;
   sessions = new SessionTable();
   /** True while a restore has begun and not finished. */
   isPartial = false;
@@ -133,6 +135,7 @@ export class MachineState<Machine extends AnyStateMachine> {
     const isKnown = kind !== undefined && kind >= MachineRecord.Command && kind <= MachineRecord.End;
     if (!isKnown && kind !== MachineRecord.Change) return undefined;
     this.#time = Math.max(this.#time, timestamp);
+    this.stampedEnd = offset + 1;
     try {
       this.#wake(offset);
       if (isCommand(kind)) return this.#applyCommand(offset, bytes, start, end, body);
@@ -238,6 +241,7 @@ export class MachineState<Machine extends AnyStateMachine> {
     }
     this.isPartial = false;
     this.next = asOf;
+    this.stampedEnd = asOf;
     this.#checksum.restored();
   }
 

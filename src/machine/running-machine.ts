@@ -22,6 +22,7 @@ import { CommandReader } from './command-reader.js';
 import { STEP_BYTES, scanStep, warmStep } from './committed-records.js';
 import type { Digest } from './digest.js';
 import { LeaderClock } from './leader-clock.js';
+import { type LogTime, logTime, type MachineClock, msBetween } from '../conventions/log-time.js';
 import type { CommittedLog, MachineLog } from './machine-log.js';
 import {
   encodeRecord,
@@ -87,6 +88,7 @@ export class RunningMachine<Machine extends AnyStateMachine> {
   readonly #log: MachineLog;
   readonly #environment: Environment;
   readonly #state: MachineState<Machine>;
+  readonly #clock: LeaderClock;
   readonly #batcher: Batcher;
   readonly #submissions: Submissions;
   readonly #reader: CommandReader;
@@ -108,6 +110,7 @@ export class RunningMachine<Machine extends AnyStateMachine> {
   #restoredAsOf = -1;
   /** The term in which this replica leads with a complete state; otherwise −1. */
   #reign = -1;
+  #hasLed = false;
   /** The callers that wait for a condition on the applied offset or the leadership. */
   readonly #waiting = new Map<Waiter, () => boolean>();
 
@@ -118,7 +121,8 @@ export class RunningMachine<Machine extends AnyStateMachine> {
     this.#log = log;
     this.#environment = environment;
     const clock = new LeaderClock(environment, () => this.#state.time);
-    this.#submissions = new Submissions(log, clock);
+    this.#clock = clock;
+    this.#submissions = new Submissions(log, clock, () => this.#whenStampable());
     this.#batcher = new Batcher(log, environment, (batch) => {
       if (this.#end === undefined) this.#submissions.add(batch);
       else rejectAll(batch, this.#end);
@@ -148,6 +152,7 @@ export class RunningMachine<Machine extends AnyStateMachine> {
       onRefusal: (error) => this.onSnapshotError(error),
       onFailure: (error) => this.#stop(error),
     });
+    machine.onMachineClock?.(clock);
     this.#unwatch = log.watch(() => this.#wake());
     this.#wake();
   }
@@ -175,6 +180,11 @@ export class RunningMachine<Machine extends AnyStateMachine> {
   /** Why this replica's last snapshot could not be encoded. The machine keeps running, but its log is not trimmed. */
   get snapshotError(): VarveError | undefined {
     return this.#snapshotter.refusal;
+  }
+
+  /** The only clock with which the times in the machine's state may be compared. @internal */
+  get clock(): MachineClock {
+    return this.#clock;
   }
 
   /** @internal */
@@ -408,6 +418,40 @@ export class RunningMachine<Machine extends AnyStateMachine> {
     return this.#end === undefined ? this.#batcher.addRecord(value) : Promise.reject(this.#end);
   }
 
+  /**
+   * Returns a promise while the clock must not be stamped on an entry. A wrong stamp would fire timers, and cannot be taken back.
+   *
+   * While the log's time is ahead, a new leader first applies its predecessor's entries, since its own count may be ahead of theirs. After
+   * downtime, it first finds out whether the log's time is ahead.
+   */
+  #whenStampable(): Promise<void> | undefined {
+    const comparing = this.#environment.whenClockCompared?.();
+    if (comparing !== undefined) return comparing;
+    const isSettled = (): boolean => this.isLeading || !this.#log.isLeader;
+    if (isSettled() || (this.#clock.leadMs === 0 && !this.#downtimeMs)) return undefined;
+    return this.#until(isSettled, undefined);
+  }
+
+  /**
+   * How long the program did not run after the last stamp, if that is still to be counted. In a cluster it never is: the clock that has
+   * measured it was not compared with the others.
+   */
+  get #downtimeMs(): number | undefined {
+    const { downtime } = this.#log;
+    if (this.#hasLed || downtime === undefined || this.#state.stampedEnd > downtime.end) return undefined;
+    return (this.#environment.clockEvidence?.() ?? 'alone') === 'alone' ? downtime.ms : undefined;
+  }
+
+  /** Lets time pass for a program that runs only briefly while the log's time is ahead. */
+  #countDowntime(): void {
+    const ms = this.#downtimeMs;
+    this.#hasLed = true;
+    if (ms === undefined || this.#clock.leadMs === 0) return;
+    this.#clock.addDowntime(ms);
+    // The last append may be dated in the future. A new one gives the next run a date to count from; if it fails, that run tries again.
+    if (ms === 0 && this.#state.wakeAt() !== undefined) this.#append(encodeTime()).catch(() => {});
+  }
+
   #checkRunning(): void {
     if (this.#end !== undefined) throw this.#end;
   }
@@ -441,6 +485,8 @@ export class RunningMachine<Machine extends AnyStateMachine> {
         const isCurrent = await this.#catchUp().catch((error: unknown) => this.#awaitRepair(error));
         // A caller that got its answer may have closed the machine.
         if (isCurrent && this.#end === undefined) this.#lead();
+        // A lost election ends the wait of `#whenStampable`.
+        if (!this.#log.isLeader) this.#resumeWaiters();
         if (this.#log.stopped !== undefined) throw this.#log.stopped;
       }
     } catch (error) {
@@ -506,6 +552,7 @@ export class RunningMachine<Machine extends AnyStateMachine> {
         if (error instanceof VarveError && error.code === 'OFFSET_OUT_OF_RANGE') return true;
         throw error;
       }
+      this.#clock.noteStamp(false);
       this.#restoredAsOf = snapshot.asOf;
       this.#submissions.skipTo(snapshot.asOf);
     } else if (this.#log.log.start > 0) {
@@ -528,12 +575,16 @@ export class RunningMachine<Machine extends AnyStateMachine> {
         this.#snapshotter.commandBytes += length + (body?.length ?? 0);
       if (bytes[start] === MachineRecord.Overrule) this.#overruledAt = offset;
       const answer = state.apply(offset, time, bytes, body, start, start + length);
-      this.#submissions.answer(offset, bytes[start] === MachineRecord.Check ? this.#digest(offset, time) : answer);
+      this.#submissions.answer(
+        offset,
+        bytes[start] === MachineRecord.Check ? this.#digest(offset, logTime(time)) : answer,
+      );
     };
     const { monotonic } = this.#environment;
     const deadline = monotonic() + STEP_MS;
     this.#snapshotter.noteMemory();
     state.next = scanStep(this.#log.log, first, STEP_BYTES, visit, () => state.isApplying || monotonic() > deadline);
+    if (state.stampedEnd > first) this.#clock.noteStamp(this.isLeading);
     this.#resumeWaiters();
   }
 
@@ -543,8 +594,10 @@ export class RunningMachine<Machine extends AnyStateMachine> {
     if (overrules && !this.isLeading) this.#isWhole = false;
   }
 
-  #digest(offset: number, time: number): Digest {
-    this.digest = this.#state.digest(offset, Math.abs(this.#environment.now() - time) < RECENT_CHECK_MS);
+  #digest(offset: number, time: LogTime): Digest {
+    // While the log's time is ahead, a replay sets this clock, by which every record would look recent.
+    const isReplayed = this.#clock.leadMs > RECENT_CHECK_MS && offset < (this.#log.downtime?.end ?? 0);
+    this.digest = this.#state.digest(offset, !isReplayed && msBetween(time, this.#clock.now()) < RECENT_CHECK_MS);
     return this.digest;
   }
 
@@ -563,6 +616,7 @@ export class RunningMachine<Machine extends AnyStateMachine> {
     if (leadingTerm < 0 || this.#end !== undefined) return;
     if (this.#reign < 0) {
       this.#reign = leadingTerm;
+      this.#countDowntime();
       this.#state.lead();
     }
     this.#resumeWaiters();

@@ -6,8 +6,9 @@
  * these are given: no clock, no randomness, no files, no settings that differ between nodes. Side effects go through
  * `entry.effect`.
  *
- * `entry.time` follows the cluster's clock. While that clock is behind the log, it advances at half speed.
+ * `entry.time` follows the cluster's clock, but never goes back, so it can be ahead of that clock (leader-clock.ts).
  */
+import type { MachineClock } from '../conventions/log-time.js';
 
 /** A session of `MachineHandle.session`, as the machine sees it. */
 export interface SessionInfo {
@@ -72,6 +73,8 @@ export interface MachineRules<Command = unknown, Answer = unknown> {
   sessionEnded?(session: SessionInfo, entry: Entry): void;
   /** Called at the place in the log where a recovery has given up commands. It may change the state. @internal */
   onAcceptedLoss?(): void;
+  /** Called once, before any entry is applied, with the clock for the machine's reads. @internal */
+  onMachineClock?(clock: MachineClock): void;
   /**
    * Answers `ask` on the leader. Must not change the state. It may return a promise, but other commands are applied meanwhile, so read
    * the state before the first `await`.

@@ -20,12 +20,15 @@ interface Appended {
 export class Submissions {
   readonly #log: MachineLog;
   readonly #clock: LeaderClock;
+  readonly #whenStampable: () => Promise<void> | undefined;
   /** Batches that wait for the log to become writable. */
   readonly #queue: CommandBatch[] = [];
   /** Appended batches that await their answers, oldest first. */
   #appended: Appended[] = [];
 
-  constructor(log: MachineLog, clock: LeaderClock) {
+  /** @param whenStampable returns a promise while the clock must not be stamped on an entry yet */
+  constructor(log: MachineLog, clock: LeaderClock, whenStampable: () => Promise<void> | undefined) {
+    this.#whenStampable = whenStampable;
     this.#log = log;
     this.#clock = clock;
   }
@@ -36,7 +39,7 @@ export class Submissions {
       this.#queue.push({ ...batch, bytes: Buffer.from(batch.bytes) });
       return;
     }
-    const writable = this.#clock.whenReadable() ?? this.#log.whenWritable();
+    const writable = this.#whenStampable() ?? this.#log.whenWritable();
     if (writable === undefined) {
       this.#append(batch);
       return;
@@ -74,14 +77,14 @@ export class Submissions {
   async #drain(writable: Promise<void>): Promise<void> {
     await writable;
     while (this.#queue.length > 0) {
-      const again = this.#log.whenWritable();
+      const again = this.#whenStampable() ?? this.#log.whenWritable();
       if (again === undefined) this.#append(this.#queue.shift()!);
       else await again;
     }
   }
 
   #append({ bytes, waiters }: CommandBatch): void {
-    const now = this.#clock.now();
+    const now = this.#clock.stamp();
     writeInt64(bytes, BASE_TIMESTAMP_AT, now);
     writeInt64(bytes, MAX_TIMESTAMP_AT, now);
     try {

@@ -64,6 +64,8 @@ export class ModelGroup {
   readonly members: ModelMember[];
   term = 0;
   leader = -1;
+  /** False while the leader accepts appends, but has not committed an entry of its term. */
+  isTermCommitted = true;
   #pending: Batch[] = [];
 
   constructor(size: number) {
@@ -118,6 +120,7 @@ export class ModelMember implements MachineLog {
   readonly name = 'model-0';
   readonly maxBatchBytes = 1024;
   readonly isReplicated = true;
+  readonly downtime = undefined;
   readonly #group: ModelGroup;
   stopped: VarveError | undefined;
   #start = 0;
@@ -157,8 +160,12 @@ export class ModelMember implements MachineLog {
     return { views, nextOffset: batches.at(-1)?.end ?? offset, highWatermark: this.#highWatermark };
   }
 
+  get isLeader(): boolean {
+    return this.#group.members[this.#group.leader] === this;
+  }
+
   get leadingTerm(): number {
-    return this.#group.members[this.#group.leader] === this ? this.#group.term : -1;
+    return this.isLeader && this.#group.isTermCommitted ? this.#group.term : -1;
   }
 
   /** Advances the high watermark, and applies any log start changes below it. */
@@ -209,6 +216,6 @@ export class ModelMember implements MachineLog {
   }
 
   #checkLeading(): void {
-    if (this.leadingTerm < 0) throw new VarveError('NOT_LEADER', 'another member leads');
+    if (!this.isLeader) throw new VarveError('NOT_LEADER', 'another member leads');
   }
 }

@@ -31,7 +31,7 @@ export const deletionMutants = [
     name: 'leap-ages-records',
     says: 'retention on a single node follows a clock that is months ahead at once',
     file: STORE_CLOCK,
-    changes: [['mayBeAhead ? Math.min(now, this.#trusted) : now', 'now']],
+    changes: [['{ now, monotonic, doubt, agesAt }', '{ now, monotonic, doubt, agesAt: now }']],
     killer: singleNode,
   },
   {
@@ -58,8 +58,8 @@ export const deletionMutants = [
   {
     name: 'machine-stamps-uncompared-time',
     says: "a state machine with one replica fires its timers before the node has heard a peer's clock",
-    file: 'src/machine/submissions.ts',
-    changes: [['this.#clock.whenReadable() ?? ', '']],
+    file: 'src/machine/running-machine.ts',
+    changes: [['if (comparing !== undefined) return comparing;', '']],
     killer: cluster,
   },
   {

@@ -1,5 +1,6 @@
 /** Adapts a partition's replica to the log interface that a state machine uses. */
 import { type ErrorCode, VarveError } from '../../errors/errors.js';
+import type { Downtime } from '../../log/log.js';
 import { type CommittedLog, checkMachineLog, type MachineLog } from '../../machine/machine-log.js';
 import { ProduceRequest } from './produce-request.js';
 import type { Replica } from './replica.js';
@@ -32,6 +33,14 @@ export class ReplicaMachineLog implements MachineLog {
 
   get leadingTerm(): number {
     return this.#replica.mayRead ? this.#replica.term : -1;
+  }
+
+  get isLeader(): boolean {
+    return this.#replica.role === 'leader';
+  }
+
+  get downtime(): Downtime {
+    return this.#replica.log.downtime;
   }
 
   get stopped(): VarveError | undefined {

@@ -38,6 +38,7 @@ import type { Header, RecordInput } from '../../record/types.js';
 import type { Segment } from '../../segment/segment.js';
 import type { CompactionReport } from '../compaction-report.js';
 import type {
+  Downtime,
   AppendedRange,
   BatchSource,
   CompactionLimits,
@@ -462,6 +463,10 @@ export class PartitionLog implements OwnLog, CommitTarget {
 
   get agesAt(): number {
     return this.segments.dates.read().agesAt;
+  }
+
+  get downtime(): Downtime {
+    return this.segments.downtime;
   }
 
   get acceptedNow(): number | undefined {

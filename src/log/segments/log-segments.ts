@@ -29,6 +29,7 @@ import { SealBuilder, type SealIdentity } from '../../segment/seal.js';
 import { type DamagedRange, Segment, type SegmentParts, type SegmentSource } from '../../segment/segment.js';
 import { SegmentIndexes } from '../../segment/segment-indexes.js';
 import { SegmentList } from '../../segment/segment-list.js';
+import type { Downtime } from '../log.js';
 import type { LogOptions } from '../options.js';
 import { Preallocation } from './preallocation.js';
 import { hasExpired, isDueToRoll, rollAfterMs } from './retention.js';
@@ -66,6 +67,7 @@ export class LogSegments {
   readonly directory: string;
   readonly writeback: SegmentWriteback;
   readonly dates: SegmentDates;
+  downtime: Downtime = { ms: 0, end: 0 };
   /** @see Log.limitSegments */
   limitBytes: (() => number) | undefined;
   readonly #clock: StoreClock;
@@ -154,6 +156,7 @@ export class LogSegments {
       place += row.length;
     }
     if (segments.list.all.at(-1)?.isActive !== true) segments.#create(state.end, state.generation, place);
+    segments.downtime = { ms: segments.dates.idleMs(), end: state.end };
     return segments;
   }
 

@@ -29,7 +29,7 @@ export class SegmentDates {
   /** Reads the clock, and brings the segments' dates in line with it. Call this before judging their ages. */
   read(): ClockReading {
     const reading = this.#clock.read();
-    // After a leap, it may be the earlier readings of this process that were wrong.
+    // After a leap, it may be the earlier readings of this process that were wrong. A smaller step, as after a sleep, counts as age.
     const hasLeapt = this.#leaps !== this.#clock.leaps;
     if (!this.#hasUndated && !hasLeapt) return reading;
     this.#leaps = this.#clock.leaps;
@@ -38,6 +38,13 @@ export class SegmentDates {
       if (isUndated(segment) || (hasLeapt && !Number.isNaN(segment.appendedAt))) this.#date(segment, reading);
     }
     return reading;
+  }
+
+  /** The time since the last append; 0 if that is unknown or in the future. */
+  idleMs(): number {
+    const { now } = this.read();
+    const last = this.#list.all.findLast(({ length }) => length > 0);
+    return last === undefined ? 0 : Math.max(0, now - last.lastAppend);
   }
 
   /** Moves dates in the future to the present, the latest time at which those segments can have been written. */
