@@ -25,6 +25,7 @@ export function skippedFor(reason: string | undefined): { skip?: true; meta?: ob
 /** What each environment variable adds to a run. These tests take minutes, or need more than a clone. */
 const REQUESTS = {
   FULL_SIZE: 'the largest sizes; part of "npm run release"',
+  JAVA: 'needs a JDK and Maven; part of .ci/run',
   PACKAGE: 'installs the package; partly in .ci/run',
   ROTTEN: 'corrupts the files of real nodes; partly in .ci/run',
   UPGRADE: 'builds the last release from the git history; part of "npm run release"',

@@ -274,6 +274,13 @@ const CI = tier(
       run: 'node test/clients/run.mjs activemq',
       after: ['planted:quick'],
     },
+    {
+      name: 'java-examples',
+      about: "the Java programs on the listeners' pages",
+      run: `JAVA=1 ${tests} test/docs/listeners -t Java`,
+      inputs: EVERYTHING,
+      needs: ['java', 'mvn'],
+    },
     { name: 'clients:amqp', about: "RabbitMQ's clients", run: 'node test/clients/run.mjs amqp' },
     { name: 'clients:kafka', about: "Kafka's clients", run: 'node test/clients/run.mjs kafka' },
     { name: 'clients:rocketmq', about: "RocketMQ's clients", run: 'node test/clients/run.mjs rocketmq' },

@@ -24,3 +24,8 @@ export function commandsOf(block: string): string[][] {
   const commands = block.replaceAll('\\\n', ' ').matchAll(/(?:^|\| |npx |sudo )varve (.*?)(?: +#.*| -- .*)?$/gm);
   return Array.from(commands, ([, words]) => words!.split(/ +/));
 }
+
+/** What a program says that it prints, in its comments `// prints: …`. */
+export function documentedOutput(code: string): string {
+  return Array.from(code.matchAll(/\/\/ prints: (.*\n)/g), ([, line]) => line).join('');
+}

@@ -1,0 +1,63 @@
+// Each listener's page begins with a command and a program. They run as the page says, twice, with the page's common tasks.
+import { execFile } from 'node:child_process';
+import { symlinkSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
+import { expect, onTestFinished, test } from 'vitest';
+import { ACTIVEMQ_CLIENT } from '../../bench/peers/activemq.js';
+import { install } from '../../bench/peers/install.js';
+import { ROCKETMQ_CLIENT } from '../../bench/peers/rocketmq.js';
+import { freePorts } from '../../harness/free-ports.js';
+import { onRequest } from '../requirements.js';
+import { temporaryDirectory } from '../temporary-directory.js';
+import { blocksOf, commandsOf, documentedOutput, root } from './pages.js';
+
+const pathOf = (file: string) => fileURLToPath(new URL(file, root));
+
+/** Runs the page's program twice against the page's `varve dev`, on free ports. The tasks go after the program's last empty line. */
+async function expectDocumentedOutput(
+  page: string,
+  port: number,
+  language: string,
+  file: string,
+  run: string,
+  libraries: object,
+) {
+  const path = `docs/reference/${page}.md`;
+  const [program, ...tasks] = blocksOf(path, language);
+  const [freePort] = await freePorts(3, { consecutive: true });
+  const end = program.lastIndexOf('\n\n');
+  const code = [program.slice(0, end), ...tasks, program.slice(end)].join('\n').replace(`:${port}`, `:${freePort}`);
+  const folder = temporaryDirectory();
+  writeFileSync(join(folder, file), code);
+  for (const [name, target] of Object.entries(libraries)) symlinkSync(target, join(folder, name));
+
+  const [command] = commandsOf(blocksOf(path, 'sh')[0]);
+  const args = [...command, `${freePort}`, '--port', '0', '--no-http', '--', 'sh', '-c', `${run} && ${run} >/dev/null`];
+  const running = promisify(execFile)(process.execPath, [pathOf('dist/src/cli/main.js'), ...args], { cwd: folder });
+  onTestFinished(() => void running.child.kill());
+  const { stdout } = await running;
+  expect(tasks).not.toEqual([]);
+  expect(stdout).toBe(documentedOutput(code));
+}
+
+test.each([
+  ['kafka', 9092],
+  ['amqp', 5672],
+  ['mqtt', 1883],
+])('the program of %s.md prints its documented output', (page, port) =>
+  expectDocumentedOutput(page, port, 'js', 'hello.mjs', 'node hello.mjs', { node_modules: pathOf('node_modules') }),
+);
+
+test.each([
+  ['activemq', 61_616, ACTIVEMQ_CLIENT],
+  ['rocketmq', 9876, ROCKETMQ_CLIENT],
+])(
+  'the Java program of %s.md prints its documented output',
+  { ...onRequest('JAVA'), timeout: 300_000 },
+  (page, port, client) => {
+    const libs = join(install(client, console.error), 'libs');
+    return expectDocumentedOutput(page, port, 'java', 'Hello.java', "java -cp 'libs/*' Hello.java", { libs });
+  },
+);
