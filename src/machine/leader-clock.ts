@@ -84,3 +84,11 @@ export class LeaderClock implements MachineClock {
     return result;
   }
 }
+
+/** How far the time of a log that is not running would be ahead of the wall clock if it were opened now: see `addDowntime`. */
+export function leadAfterDowntime(lastStamp: number, lastAppend: number | undefined, now: number): number {
+  const leadMs = lastStamp - now;
+  if (leadMs < MIN_CONVERTED_LEAD_MS) return 0;
+  const downtimeMs = Math.min(Math.max(0, now - (lastAppend ?? now)), leadMs);
+  return leadMs + Math.floor(leadMs > MAX_SLOWED_LEAD_MS ? downtimeMs : downtimeMs / SLOWDOWN);
+}

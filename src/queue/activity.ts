@@ -4,6 +4,7 @@ import { LocalConsumer } from './consumer.js';
 import type { Hold } from './shard/queue-state.js';
 import type { HolderRow } from './shard/shard-machine.js';
 import type { Shard, Shards } from './shards.js';
+import type { DateOf, WallTime } from '../conventions/log-time.js';
 
 export function queueActivity(shards: Shards, environment: Environment): ActivitySource {
   const pacer = new Pacer(environment);
@@ -40,6 +41,7 @@ async function consumersOf({ index, handle, lastSession }: Shard, pacer: Pacer):
 
 async function ledQueues({ handle: { local, epoch } }: Shard, pacer: Pacer): Promise<QueueActivity[]> {
   if (local?.isLeading !== true) return [];
+  const dateOf = local.clock.converter();
   return pacer.map(
     [...local.machine.state.queues.values()],
     ({ queue, stats, published, delivered, acknowledged, holds }) => [
@@ -51,15 +53,15 @@ async function ledQueues({ handle: { local, epoch } }: Shard, pacer: Pacer): Pro
       stats.unacknowledged,
       stats.delayed,
       stats.consumers,
-      stats.oldestAt ?? null,
+      stats.oldestAt === undefined ? null : dateOf(stats.oldestAt),
       published,
       delivered,
       acknowledged,
-      firstOf(holds.values()),
+      firstOf(holds.values(), dateOf),
     ],
   );
 }
 
-function firstOf([hold]: Iterable<Hold>): [delivery: number, storedAt: number] | null {
-  return hold === undefined ? null : [hold.number, hold.message.storedAt];
+function firstOf([hold]: Iterable<Hold>, dateOf: DateOf): [delivery: number, storedAt: WallTime] | null {
+  return hold === undefined ? null : [hold.number, dateOf(hold.message.storedAt)];
 }

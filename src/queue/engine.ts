@@ -41,6 +41,7 @@ import {
   shardOf,
 } from './shard/shard-commands.js';
 import {
+  dueDateOf,
   type BrowsePage,
   type BrowsePosition,
   type InspectedPage,
@@ -213,7 +214,7 @@ export class Engine implements NodeQueues {
     const known = this.topology.queueById(queue.id);
     // If this node has stalled, the queue may have been added and removed before its owner began to watch, so the owner is told here.
     if (known === undefined) await owner?.onRemoved(queue);
-    return { queue: withRevision(known ?? queue, revision), isNew, stats };
+    return { queue: withRevision(known ?? queue, revision), isNew, stats: await this.shards.dated(queue, stats) };
   }
 
   /** @param origin the client, whose change is dropped once it has gone, here and below: see concurrency/change-origin.ts */
@@ -275,7 +276,8 @@ export class Engine implements NodeQueues {
   }
 
   async touch(queue: Queue): Promise<QueueStats> {
-    return accepted(queue, await this.shards.of(queue).session.submitIfNeeded<'touch'>(['touch', queue.id], NO_CLIENT));
+    const answer = await this.shards.of(queue).session.submitIfNeeded<'touch'>(['touch', queue.id], NO_CLIENT);
+    return this.shards.dated(queue, accepted(queue, answer));
   }
 
   owner(connection?: OwnerConnection): QueueOwner {
@@ -439,7 +441,9 @@ export class Engine implements NodeQueues {
   async list(queue: Queue, state: 'ready' | 'delayed', limit: Inspection['limit']): Promise<ListedMessage[]> {
     const page = (await this.#read(queue, ['inspect', { queue: idOf(queue), state, limit }], false)) as InspectedPage &
       Page;
-    return page.keys.map(([dueAt], i) => Object.assign(page.messageAt(i), state === 'delayed' && { dueAt }));
+    return page.keys.map((_, i) =>
+      Object.assign(page.messageAt(i), state === 'delayed' && { dueAt: dueDateOf(page, i) }),
+    );
   }
 
   /** Like `peek`, but with the position of each message, for operators. */

@@ -3,23 +3,27 @@
  * out: their names are never used again.
  */
 import { type Environment, type Metric, Pacer } from '../main.js';
-import type { QueueStats } from './contract/types.js';
 import type { Engine } from './engine.js';
 import type { QueueUsage } from './shard/shard-machine.js';
+import { type DatedStats, datedStats } from './shard/stored-stats.js';
 
 export async function queueMetrics({ shards, blocked }: Engine, environment: Environment): Promise<Metric[]> {
   const now = environment.now();
   const pacer = new Pacer(environment);
-  const led = shards.all.flatMap(({ handle: { local } }) => (local?.isLeading ? local.machine : []));
-  const queues: { labels: { queue: string }; stats: QueueStats & QueueUsage }[] = [];
-  for (const machine of led) {
+  const led = shards.all.flatMap(({ handle: { local } }) => (local?.isLeading ? local : []));
+  const queues: { labels: { queue: string }; stats: DatedStats & QueueUsage }[] = [];
+  for (const { machine, clock } of led) {
+    const dateOf = clock.converter();
     await pacer.each([...machine.state.queues.values()], (state) => {
       const { owner, name } = state.queue;
       if (owner === undefined)
-        queues.push({ labels: { queue: name }, stats: { ...state.stats, ...machine.usageOf(state) } });
+        queues.push({
+          labels: { queue: name },
+          stats: { ...datedStats(state.stats, dateOf), ...machine.usageOf(state) },
+        });
     });
   }
-  const gauge = (name: string, help: string, value: (stats: QueueStats & QueueUsage) => number): Metric => ({
+  const gauge = (name: string, help: string, value: (stats: DatedStats & QueueUsage) => number): Metric => ({
     name: `varve_queue_${name}`,
     type: 'gauge',
     help,
@@ -48,7 +52,7 @@ export async function queueMetrics({ shards, blocked }: Engine, environment: Env
       name: 'varve_queue_pending_dead_letters',
       type: 'gauge',
       help: 'Dead letters that have not reached their target queues',
-      samples: led.map(({ state: { outbox, index } }) => [outbox.length, { shard: index }]),
+      samples: led.map(({ machine: { state } }) => [state.outbox.length, { shard: state.index }]),
     },
   ];
 }

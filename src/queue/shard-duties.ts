@@ -89,7 +89,7 @@ export class ShardDuties {
     );
     void this.#repeat(
       ({ state }) => (this.#isTimeToForget ? [state] : []),
-      ([state]) => this.#forgetProducers(state!),
+      (_, running) => this.#forgetProducers(running),
     );
     void this.#repeat(
       ({ state }) => this.#abandoned(state),
@@ -142,10 +142,11 @@ export class ShardDuties {
   }
 
   /** Drops expired producer sequences. A queue does so itself only when a new producer publishes, which the memory alarm prevents. */
-  async #forgetProducers({ queues, archive }: ShardState): Promise<void> {
+  async #forgetProducers({ machine, clock }: Running): Promise<void> {
     const { environment } = this.#options.node;
-    const now = environment.now();
-    this.#forgotAt = now;
+    const { queues, archive } = machine.state;
+    const now = clock.now();
+    this.#forgotAt = environment.now();
     const stale = await new Pacer(environment).filter(queues.values(), ({ producers }) => producers.hasExpired(now));
     if (stale.length === 0 && !archive.hasExpired(now)) return;
     do {

@@ -29,7 +29,7 @@ import {
   type Settlement,
   type ShardCommand,
 } from './shard/shard-commands.js';
-import type { HolderRow, ShardMachine } from './shard/shard-machine.js';
+import { REHEARSAL_MARGIN_MS, type HolderRow, type ShardMachine } from './shard/shard-machine.js';
 import type { ShardReader } from './shard-reader.js';
 import { decodeStored, type StoredMessage, withMessage } from './stored-message.js';
 import type { ExtendableDelivery, Message, MessageFilter, Queue, TakeOptions } from './contract/types.js';
@@ -46,8 +46,6 @@ const PIECE_STEPS = 100;
 const LAZY_MS = { withReplica: 20, withoutReplica: 100 };
 /** The most commands in a batch with delayed messages. Those are read out of order, and each read checks a whole batch. */
 const DELAYED_BATCH_COMMANDS = 64;
-/** A margin for clock skew: a timer that is due this soon may already be due by the leader's clock. */
-const CLOCK_MARGIN_MS = 1000;
 /** The reason for a rejection is cut to this many characters. */
 export const MAX_DETAIL_LENGTH = 1024;
 const NO_OP: ShardCommand = ['settle', []];
@@ -308,9 +306,9 @@ export class ShardSession {
     origin: Origin,
   ): Promise<AnswerOf<Name>> {
     const command = given as unknown as ShardCommand;
-    const now = this.lifetime.environment.now() + CLOCK_MARGIN_MS;
-    const state = this.#handle.local?.machine.state;
-    const isWorthAsking = state === undefined ? command[0] !== 'get' : state.rehearse(command, now) !== null;
+    const now = this.lifetime.environment.now() + REHEARSAL_MARGIN_MS;
+    const machine = this.#handle.local?.machine;
+    const isWorthAsking = machine === undefined ? command[0] !== 'get' : machine.rehearse(command) !== null;
     if (!isWorthAsking || this.#unsent !== undefined || this.isEnded || this.renewal !== undefined)
       return this.submitChange(given, origin);
     const ask = (): Promise<unknown> => this.#handle.ask(['rehearse', { command, now }]);

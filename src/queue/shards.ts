@@ -20,6 +20,11 @@ import { SHARD_TOPIC, ShardReader } from './shard-reader.js';
 import { ShardSession } from './shard-session.js';
 import type { Queue, QueueAdjustment, QueueSettings } from './contract/types.js';
 import type { Lifetime } from './contract/waiting.js';
+import { SAME_DATE } from '../conventions/log-time.js';
+import { type DatedStats, datedStats, type StoredStats } from './shard/stored-stats.js';
+
+/** How far apart the clocks of two nodes can be. */
+const CLOCK_SKEW_MS = 2000;
 
 const REPLICA_POLL_MS = 1000;
 
@@ -172,6 +177,20 @@ export class Shards {
       if (declared === null && holder === undefined) await this.#catchUp(count);
     }
     return declared;
+  }
+
+  /**
+   * Converts the statistics in the answer to a command, which the leader cannot do, since every replica must give the same answer. The
+   * local replica knows the log's time. Without one, the leader is asked if the date shows that the log's time is ahead.
+   */
+  async dated(queue: Queue, stored: StoredStats): Promise<DatedStats> {
+    const { handle } = this.of(queue);
+    const stats = datedStats(stored, handle.local?.clock.converter() ?? SAME_DATE);
+    const now = this.#lifetime.environment.now();
+    if ((stats.oldestAt ?? now) <= now + CLOCK_SKEW_MS) return stats;
+    // The command has taken effect, so it must not fail for lack of a date.
+    const asked = (await handle.ask(['stats', [queue.id]]).catch(() => [])) as (DatedStats | undefined)[];
+    return { ...stats, oldestAt: asked[0]?.oldestAt ?? now };
   }
 
   /** @throws VarveError INVALID_ARGUMENT */

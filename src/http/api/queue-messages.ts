@@ -13,7 +13,7 @@ import { VarveError } from '../../errors/errors.js';
 import { consumerId } from '../../queue/activity.js';
 import type { Engine } from '../../queue/engine.js';
 import type { Message, Queue } from '../../queue/main.js';
-import type { MessageKey } from '../../queue/shard/shard-machine.js';
+import { dueDateOf, type MessageKey } from '../../queue/shard/shard-machine.js';
 import type { HeaderValue, MessageState, MessagesPage, MessagesRequest, QueueMessage } from './contract.js';
 import { HttpError } from './failures.js';
 import type { Call } from './handler.js';
@@ -162,7 +162,7 @@ async function shownMessage(
     body: shownPayload(message.body, extent.bodyBytes),
     headers: shownValues(headersOf(message), extent),
     properties: shownValues(fields, extent) as QueueMessage['properties'],
-    dueAt: state === 'delayed' ? key[0] : null,
+    dueAt: state === 'delayed' ? dueDateOf(page, index) : null,
     held,
     deadLetter:
       deadLetterQueue === undefined ? null : { queue: deadLetterQueue, reason: message.deadLetterReason ?? null },

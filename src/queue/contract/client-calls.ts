@@ -5,6 +5,7 @@
 import type { VarveError } from '../../main.js';
 import type { Revision } from './revisions.js';
 import type { Declaration, Queue, QueuedMessage, QueueSettings, QueueStats } from './types.js';
+import type { WallTime } from '../../conventions/log-time.js';
 
 export const CLIENT_CHANNEL = 'queue-clients';
 /** The limit on a client's message, and on the messages of one request or response, which must fit a frame of 4 MiB. */
@@ -26,7 +27,7 @@ export type PublishResult = boolean | 'duplicate' | Refusal;
 export type SentDelivery = readonly [
   number: number,
   consumer: number,
-  storedAt: number,
+  storedAt: WallTime,
   failures: number,
   interruptions: number,
   ticket: number,

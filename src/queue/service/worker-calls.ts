@@ -224,12 +224,13 @@ export class WorkerService implements Served<WorkerCalls> {
     const offsets = holds.map(({ message }) => piecesOf(message));
     const sent = offsets.map((pieces) => pieces.slice(0, PIECES_PER_RESPONSE));
     const revisions = new Map<number, Revision>();
+    const dateOf = leader.clock.converter();
     const deliveries = holds.map(({ number, id, queue: { queue }, message }, i): SentDelivery => {
       if (!revisions.has(queue.id)) revisions.set(queue.id, revisionOf(queue.settings));
       return [
         number,
         id,
-        message.storedAt,
+        dateOf(message.storedAt),
         message.failures,
         message.interruptions,
         message.seq,

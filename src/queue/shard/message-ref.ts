@@ -7,6 +7,7 @@
  * All are varints (7 bits a byte, lowest first); differences are zigzag-coded. Bit i says that field i of `toRow` differs from
  * the reference before, or from 0 in the first one. `seq` is expected to grow by 1. A typical reference takes 2 to 4 bytes.
  */
+import { logTime } from '../../conventions/log-time.js';
 
 /**
  * A reference to a stored message. It is a class because V8 allocates an object literal in the old generation for good once a backlog has
@@ -24,7 +25,7 @@ export class MessageRef {
   /** Size of the encoded message. */
   size = 0;
   bodySize = 0;
-  storedAt = 0;
+  storedAt = logTime(0);
   /** When the message expires; 0 for never. */
   expiresAt = 0;
   failures = 0;
@@ -157,7 +158,7 @@ function fromRow(chunks: readonly number[]): MessageRef {
   message.offset = field(0);
   message.size = field(1);
   message.bodySize = field(2);
-  message.storedAt = field(3);
+  message.storedAt = logTime(field(3));
   message.expiresAt = field(4);
   message.due = field(5);
   message.seq = field(SEQ);

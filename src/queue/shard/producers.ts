@@ -12,6 +12,7 @@
  */
 import { textBytes } from '../contract/heap-bytes.js';
 import type { Run, SequenceArchive } from './sequence-archive.js';
+import type { LogTime } from '../../conventions/log-time.js';
 
 const RECENT_PRODUCERS = 1024;
 /** The memory of a recent producer, besides its name. */
@@ -88,7 +89,7 @@ export class Producers {
     this.memoryBytes += RUN_BYTES + textBytes(producer);
   }
 
-  hasExpired(now: number): boolean {
+  hasExpired(now: LogTime): boolean {
     for (const { until } of this.recent.values()) if (until <= now) return true;
     return false;
   }

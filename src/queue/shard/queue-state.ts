@@ -15,14 +15,9 @@ import { firstMatch, forget, remember, type Selection } from './selection.js';
 import { CREDIT_BYTES, type Outcome, type Place } from './shard-commands.js';
 import { heapBytes, textBytes } from '../contract/heap-bytes.js';
 import { SequenceMap } from '../contract/sequence-map.js';
-import type {
-  DeadLetterReason,
-  Queue,
-  QueueAdjustment,
-  QueueSettings,
-  QueueStats,
-  RemoteClient,
-} from '../contract/types.js';
+import type { DeadLetterReason, Queue, QueueAdjustment, QueueSettings, RemoteClient } from '../contract/types.js';
+import { type LogTime, logTime } from '../../conventions/log-time.js';
+import type { StoredStats } from './stored-stats.js';
 
 /** How many messages delivery may skip because their group is busy. */
 const GROUP_LOOKAHEAD = 1000;
@@ -88,7 +83,7 @@ export class Hold implements Holder {
   readonly number: number;
   readonly queue: QueueState;
   readonly message: MessageRef;
-  readonly deliveredAt: number;
+  readonly deliveredAt: LogTime;
   readonly spent: number;
   /** Whether a prepared transaction has pinned this delivery, in which case only that transaction may settle it. */
   isPinned = false;
@@ -104,7 +99,7 @@ export class Hold implements Holder {
     this.number = number;
     this.queue = queue;
     this.message = message;
-    this.deliveredAt = at;
+    this.deliveredAt = logTime(at);
     this.spent = spent;
   }
 }
@@ -223,7 +218,7 @@ export class QueueState implements HeapItem {
     return count;
   }
 
-  get stats(): QueueStats {
+  get stats(): StoredStats {
     const heads = this.lanes.flatMap((lane) => lane.first?.storedAt ?? []);
     return {
       ready: this.ready,
@@ -231,7 +226,7 @@ export class QueueState implements HeapItem {
       unacknowledged: this.holds.size,
       delayed: this.delayed.length,
       consumers: this.consumers.length,
-      oldestAt: heads.length === 0 ? undefined : Math.min(...heads),
+      oldestAt: heads.length === 0 ? undefined : logTime(Math.min(...heads)),
     };
   }
 
@@ -306,7 +301,7 @@ export class QueueState implements HeapItem {
     message.chunks = publication.chunks;
     message.size = publication.size;
     message.bodySize = publication.bodySize;
-    message.storedAt = now;
+    message.storedAt = logTime(now);
     message.priority = Math.min(publication.priority, maxPriority);
     message.group = publication.group;
     if (delayMs > 0) message.due = now + delayMs;

@@ -7,6 +7,7 @@
  * Rows are kept oldest first, and found through hash chains. Forgetting one can store a repeat twice, but never drops a message.
  */
 import { hash } from 'node:crypto';
+import { type LogTime, logTime } from '../../conventions/log-time.js';
 
 const ROW = 5;
 const MAX_ROWS = 1_000_000;
@@ -41,7 +42,7 @@ export class SequenceArchive {
     return this.#rows.byteLength + this.#heads.byteLength + this.#previous.byteLength;
   }
 
-  hasExpired(now: number): boolean {
+  hasExpired(now: LogTime): boolean {
     return this.length > 0 && this.#rows[this.#start * ROW + 4]! <= now;
   }
 
@@ -66,7 +67,7 @@ export class SequenceArchive {
 
   expire(now: number): void {
     if (this.length === 0) return;
-    while (this.hasExpired(now)) this.#start++;
+    while (this.hasExpired(logTime(now))) this.#start++;
     if (this.#heads.length > 8 * (this.length + MIN_CAPACITY)) this.#resize();
   }
 

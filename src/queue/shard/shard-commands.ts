@@ -6,7 +6,9 @@
 import type { Revision } from '../contract/revisions.js';
 import type { WorkerStep } from './worker-sessions.js';
 import { SHARD_FEATURES } from '../../conventions/machine-features.js';
-import type { Queue, QueueAdjustment, QueueSettings, QueueStats, RemoteClient } from '../contract/types.js';
+import type { Queue, QueueAdjustment, QueueSettings, RemoteClient } from '../contract/types.js';
+import type { WallTime } from '../../conventions/log-time.js';
+import type { StoredStats } from './stored-stats.js';
 
 /**
  * Version 2 added `refuse`, `defer`, `retry`, `adjust`, `yield`, `resume`, the outcome 'postpone', the last arguments of `move` and
@@ -101,7 +103,7 @@ export interface ShardCommands {
   /** Ties an exclusive queue to this session and owner, unless a later connection of the client has adopted it. */
   adopt(queue: number, owner: string, connection: number): undefined | ShardErrorCode;
   purge(queue: number): number | ShardErrorCode;
-  touch(queue: number): QueueStats | ShardErrorCode;
+  touch(queue: number): StoredStats | ShardErrorCode;
 
   /** Carries, as its body, a piece of the session's next `publish`, `stage` or `move`. Index 0 begins a new message. */
   chunk(index: number): void;
@@ -224,7 +226,7 @@ export type ShardErrorCode = 'UNKNOWN_QUEUE' | 'QUEUE_IN_USE' | 'QUEUE_NOT_EMPTY
 export interface Declared {
   readonly queue: Queue;
   readonly isNew: boolean;
-  readonly stats: QueueStats;
+  readonly stats: StoredStats;
   readonly notice: number;
   readonly revision?: Revision;
 }
@@ -267,7 +269,7 @@ export interface FeedPosition {
 /** A message's location in the log, with the metadata that a reader gets. */
 export type MessageRow = readonly [
   pieces: number[],
-  storedAt: number,
+  storedAt: WallTime,
   failures: number,
   priority: number,
   seq: number,

@@ -18,14 +18,24 @@ import {
 } from './shard-commands.js';
 import { restorerOf, type StatePart, snapshotOf } from './shard-snapshot.js';
 import { ShardState } from './shard-state.js';
-import type { QueueStats } from '../contract/types.js';
+import { type DatedStats, datedStats } from './stored-stats.js';
 import { Signal } from '../contract/waiting.js';
+import {
+  type DateOf,
+  logTime,
+  type MachineClock,
+  plusMs,
+  STOPPED_CLOCK,
+  type WallTime,
+} from '../../conventions/log-time.js';
 
 /** The limits of one page of the delivery feed. */
 const FEED = { messages: 1024, bytes: 8 * 1024 * 1024 };
 export const PEEK_BYTES = 32 * 1024 * 1024;
 /** The size of the pool of signals that wake filtered consumers. Several queues share one signal. */
 const QUEUE_SIGNALS = 61;
+/** A timer that is due this soon may fire before a rehearsed command would have been applied, or be due by another replica's clock. */
+export const REHEARSAL_MARGIN_MS = 1000;
 
 export type ShardPart = StatePart | readonly ['space', SpaceSnapshot];
 export type ShardQuestion =
@@ -35,11 +45,12 @@ export type ShardQuestion =
   | readonly ['browse', queue: number, withHeld: boolean, from: BrowsePosition | undefined]
   // An older leader mistakes the argument of the queries below for a queue id, and answers UNKNOWN_QUEUE.
   | readonly ['holders', { readonly session: number }]
+  // Only a leader of 0.7.0 or earlier reads `now`.
   | readonly ['rehearse', { readonly command: ShardCommand; readonly now: number }]
   | readonly ['inspect', Inspection];
 
 /** A consumer with unsettled deliveries: its id, their count, and the time of the oldest. */
-export type HolderRow = readonly [consumer: number, held: number, since: number];
+export type HolderRow = readonly [consumer: number, held: number, since: WallTime];
 
 /** An inspected message's sort key: [priority, seq] if ready, [due, seq] if delayed, [0, delivery number] if held. */
 export type MessageKey = readonly [number, number];
@@ -58,7 +69,9 @@ export interface InspectedPage extends BrowsePage {
   /** The sort key of each row. */
   readonly keys: MessageKey[];
   /** The consumer that holds each row's message, and since when. Only for unacknowledged messages. */
-  readonly holds: (readonly [session: number, consumer: number, since: number])[];
+  readonly holds: (readonly [session: number, consumer: number, since: WallTime])[];
+  /** When each row's message is due. Only for delayed messages; a leader of 0.7.0 or earlier omits it, and has only `keys`. */
+  readonly dueDates?: WallTime[];
   /** How many messages are in this state. */
   readonly total: number;
 }
@@ -110,6 +123,7 @@ export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, S
   readonly #scanSignals = Array.from({ length: QUEUE_SIGNALS }, () => new Signal());
   /** The signals of the worker sessions that have been polled on this node, by session id. */
   readonly #workerSignals = new Map<number, Signal>();
+  #clock = STOPPED_CLOCK;
   readonly #reclaimBytes: number;
   readonly #unpackedBytes: number | undefined;
 
@@ -118,6 +132,10 @@ export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, S
     this.state = new ShardState(index, unpackedBytes);
     this.space = new LogSpace(reclaimBytes);
     this.#reclaimBytes = reclaimBytes;
+  }
+
+  onMachineClock(clock: MachineClock): void {
+    this.#clock = clock;
   }
 
   apply(command: ShardCommand, entry: Entry): unknown {
@@ -165,16 +183,17 @@ export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, S
 
   answer(
     question: ShardQuestion,
-  ): (QueueStats | undefined)[] | MessageRow[] | HolderRow[] | BrowsePage | [unknown] | ShardErrorCode | null {
+  ): (DatedStats | undefined)[] | MessageRow[] | HolderRow[] | BrowsePage | [unknown] | ShardErrorCode | null {
     const { queues } = this.state;
-    if (question[0] === 'rehearse') return this.state.rehearse(question[1].command, question[1].now);
-    if (question[0] === 'holders') return holdersOf(this.state, question[1].session);
-    if (question[0] === 'inspect') return inspect(queues.get(question[1].queue), question[1]);
+    if (question[0] === 'rehearse') return this.rehearse(question[1].command);
+    const dateOf = this.#clock.converter();
+    if (question[0] === 'holders') return holdersOf(this.state, question[1].session, dateOf);
+    if (question[0] === 'inspect') return inspect(queues.get(question[1].queue), question[1], dateOf);
     if (question[0] === 'stats') {
       const [, ids, withUsage] = question;
       return ids.map((id) => {
         const state = queues.get(id);
-        return state && withUsage ? { ...state.stats, ...this.usageOf(state) } : state?.stats;
+        return state && { ...datedStats(state.stats, dateOf), ...(withUsage && this.usageOf(state)) };
       });
     }
     const [, queue] = question;
@@ -183,16 +202,21 @@ export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, S
     if (question[0] === 'find') {
       const [, , ticket] = question;
       const found = state.find(ticket);
-      return found === undefined ? [] : [rowOf(found.message)];
+      return found === undefined ? [] : [rowOf(found.message, dateOf)];
     }
     const head: BrowsePosition = { after: [Infinity, 0], end: state.counters.nextSeq };
     if (question[0] === 'peek') {
       const [, , messages] = question;
-      return firstRows(browsed(state, false, head), { messages, bytes: PEEK_BYTES });
+      return firstRows(browsed(state, false, head), { messages, bytes: PEEK_BYTES }, dateOf);
     }
     const [, , withHeld, position] = question;
     const from = position ?? head;
-    return { rows: firstRows(browsed(state, withHeld, from), FEED), end: from.end };
+    return { rows: firstRows(browsed(state, withHeld, from), FEED, dateOf), end: from.end };
+  }
+
+  /** @see ShardState.rehearse */
+  rehearse(command: ShardCommand): [answer: unknown] | null {
+    return this.state.rehearse(command, plusMs(this.#clock.now(), REHEARSAL_MARGIN_MS));
   }
 
   usageOf({ queue, lanes, delayed, waiting, holds, revision }: QueueState): QueueUsage {
@@ -209,6 +233,7 @@ export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, S
     if (!sessions.has(session)) return last.offset >= offset ? 'ended' : { rows: [], after };
     const heldBytes = sessions.get(session)!.holds.bytes;
     const rows: DeliveryRow[] = [];
+    const dateOf = this.#clock.converter();
     let revisions: Map<number, Revision> | undefined;
     let [bytes, lastOffset] = [0, -1];
     for (const hold of holds.values(after + 1)) {
@@ -217,7 +242,7 @@ export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, S
       const isRepeat = hold.message.offset === lastOffset;
       if (rows.length >= FEED.messages || (bytes >= FEED.bytes && !isRepeat))
         return { rows, after: rows.at(-1)![0], heldBytes, ...listed(revisions) };
-      rows.push([hold.number, hold.id, hold.spent, rowOf(hold.message)]);
+      rows.push([hold.number, hold.id, hold.spent, rowOf(hold.message, dateOf)]);
       if (hold.queue.revision !== undefined) revisions = (revisions ?? new Map()).set(hold.id, hold.queue.revision);
       if (!isRepeat) bytes += hold.message.size;
       lastOffset = hold.message.offset;
@@ -231,7 +256,7 @@ export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, S
     if (selection === undefined || this.state.last.offset < offset) return [];
     const { lanes } = this.state.queues.get(queue)!;
     for (let priority = lanes.length - 1; priority >= 0; priority--) {
-      const rows = firstRows(unchecked(selection, priority, lanes[priority]!), FEED);
+      const rows = firstRows(unchecked(selection, priority, lanes[priority]!), FEED, this.#clock.converter());
       if (rows.length > 0) return rows;
     }
     return [];
@@ -291,19 +316,23 @@ function listed(revisions: Map<number, Revision> | undefined): Pick<Exclude<Feed
   return revisions === undefined ? {} : { revisions: [...revisions] };
 }
 
-function holdersOf({ holds }: ShardState, session: number): HolderRow[] {
-  const rows = new Map<number, [consumer: number, held: number, since: number]>();
+function holdersOf({ holds }: ShardState, session: number, dateOf: DateOf): HolderRow[] {
+  const rows = new Map<number, [consumer: number, held: number, since: WallTime]>();
   for (const hold of holds.values()) {
     if (hold.session !== session) continue;
     const row = rows.get(hold.id);
-    if (row === undefined) rows.set(hold.id, [hold.id, 1, hold.deliveredAt]);
+    if (row === undefined) rows.set(hold.id, [hold.id, 1, dateOf(hold.deliveredAt)]);
     else row[1]++;
   }
   return [...rows.values()];
 }
 
 /** Lists a page of a queue's messages; null if the queue has been deleted. */
-function inspect(queue: QueueState | undefined, { state, after, limit, ...given }: Inspection): InspectedPage | null {
+function inspect(
+  queue: QueueState | undefined,
+  { state, after, limit, ...given }: Inspection,
+  dateOf: DateOf,
+): InspectedPage | null {
   if (queue === undefined) return null;
   const end = given.end ?? queue.counters.nextSeq;
   const keys: MessageKey[] = [];
@@ -312,7 +341,7 @@ function inspect(queue: QueueState | undefined, { state, after, limit, ...given 
     if (state === 'held') {
       for (const { number, session, id, deliveredAt, message } of from.holds.values((after?.[1] ?? 0) + 1)) {
         keys.push([0, number]);
-        holds.push([session, id, deliveredAt]);
+        holds.push([session, id, dateOf(deliveredAt)]);
         yield message;
       }
       return;
@@ -326,25 +355,30 @@ function inspect(queue: QueueState | undefined, { state, after, limit, ...given 
       yield message;
     }
   }
-  const rows = firstRows(messages(queue), limit);
+  const rows = firstRows(messages(queue), limit, dateOf);
   const total = { ready: queue.ready, delayed: queue.delayed.length, held: queue.holds.size }[state];
-  return { rows, keys: keys.slice(0, rows.length), holds: holds.slice(0, rows.length), total, end };
+  const page = { rows, keys: keys.slice(0, rows.length), holds: holds.slice(0, rows.length), total, end };
+  return state === 'delayed' ? { ...page, dueDates: page.keys.map(([due]) => dateOf(logTime(due))) } : page;
 }
 
-function rowOf(message: MessageRef): MessageRow {
+export function dueDateOf({ dueDates, keys }: InspectedPage, index: number): WallTime {
+  return dueDates?.[index] ?? keys[index]![0];
+}
+
+function rowOf(message: MessageRef, dateOf: DateOf): MessageRow {
   const { storedAt, failures, priority, seq, interruptions } = message;
-  const row = [piecesOf(message), storedAt, failures, priority, seq] as const;
+  const row = [piecesOf(message), dateOf(storedAt), failures, priority, seq] as const;
   return interruptions === 0 ? row : [...row, interruptions];
 }
 
 /** The first rows that fit the limit: at least one, however large. */
-function firstRows(messages: Iterable<MessageRef>, limit: typeof FEED): MessageRow[] {
+function firstRows(messages: Iterable<MessageRef>, limit: typeof FEED, dateOf: DateOf): MessageRow[] {
   const rows: MessageRow[] = [];
   let bytes = 0;
   for (const message of messages) {
     bytes += message.size;
     if (rows.length >= limit.messages || (bytes > limit.bytes && rows.length > 0)) break;
-    rows.push(rowOf(message));
+    rows.push(rowOf(message, dateOf));
   }
   return rows;
 }

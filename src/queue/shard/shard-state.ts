@@ -40,6 +40,7 @@ import {
 import { ownBuffers } from '../contract/own-buffers.js';
 import { SequenceMap } from '../contract/sequence-map.js';
 import type { DeadLetterReason, Queue, QueueAdjustment, QueueSettings, RemoteClient } from '../contract/types.js';
+import type { LogTime } from '../../conventions/log-time.js';
 
 /**
  * The work limit for timers, length limits, deletions and ending sessions, in messages; a queue counts as several. Remaining work
@@ -129,7 +130,7 @@ export class ShardState implements QueueHost {
   }
 
   /** Dry-runs a command. Returns `[answer]` if applying it now would change nothing that matters; else null. */
-  rehearse(command: ShardCommand, now: number): [answer: unknown] | null {
+  rehearse(command: ShardCommand, now: LogTime): [answer: unknown] | null {
     const [name, key] = command;
     const state = name === 'declare' ? this.#byName.get(key) : this.queues.get(key as number);
     // A queue with `expiresMs` always needs the write, since using it postpones its expiry.
