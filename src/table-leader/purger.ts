@@ -147,15 +147,15 @@ export class Purger {
   }
 
   async #purge(run: Run): Promise<void> {
-    const { environment, log } = this.#host;
+    const { log } = this.#host;
     const { running, gate, values, reclaimer, write } = this.#parts;
     const state = this.#state;
-    const calledAt = environment.now();
+    const calledAt = running.clock.now();
     this.#check(run);
     const copyBytes = state.space.liveBytes + ENCODED_SHARE * state.stateBytes;
     await this.#askAll(run, ['room', Math.ceil(ROOM.factor * copyBytes + ROOM.bytes)]);
 
-    await this.#until(run, () => (state.index.nextExpiry?.at ?? Infinity) > calledAt);
+    await this.#until(run, () => !state.hasExpiredKey(calledAt));
     for await (const _ of sweepLinks(running, values, write)) await this.#pause(run, 0);
     await this.#forget(run, await running.inspect(() => running.next));
     await reclaimer.settled();

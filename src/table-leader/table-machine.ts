@@ -54,6 +54,7 @@ import { encodeLimits, type Outcome, type TableCommand, TableState } from '../ta
 import { ValueReader } from './value-reader.js';
 import { type ReclaimerHost, ValueReclaimer } from './value-reclaimer.js';
 import { WatchGroups } from './watch-groups.js';
+import { logTime, SAME_DATE } from '../conventions/log-time.js';
 
 /** Where a table's replica runs: in a node, or on an embedded log. */
 export interface TableHost extends PinHost, ReclaimerHost, GateHost, PurgerHost {
@@ -75,6 +76,7 @@ const MAX_SESSIONS = 4096;
 const OLD_REPLY = { bytes: 4 * MAX_CALL_BYTES, itemBytes: 32 };
 /** The index of an `Item`'s value, which the leader replaces in place. */
 const ITEM_VALUE = 1;
+const ITEM_EXPIRY = 3;
 const DUTIES_MS = 1000;
 const DISK_CHECK_MS = 100;
 /**
@@ -287,7 +289,7 @@ export class TableMachine extends TableState {
 
   async #read(request: CallsRequest): Promise<Outcome[]> {
     const running = this.#running;
-    const isOverdue = (): boolean => (this.index.nextExpiry?.at ?? Infinity) <= this.#host.environment.now();
+    const isOverdue = (): boolean => this.hasExpiredKey(running.clock.now());
     const outcomes = await running.query(() => (isOverdue() ? undefined : this.run(request)));
     if (outcomes !== undefined) return outcomes;
     // A key has expired but the timer that deletes it has not fired, as after a restart, so a tick deletes it now. If the tick fails, as
@@ -401,6 +403,7 @@ export class TableMachine extends TableState {
     try {
       const values = await (asText ? this.#values.readText(places) : this.#values.read(places));
       for (let i = 0; i < items.length; i++) items[i]![ITEM_VALUE] = values[i]!;
+      this.#convertExpiries(results);
       return results as (Result<Sent> | Refusal)[];
     } catch (error) {
       const refusal = this.#unreadable(error);
@@ -408,6 +411,16 @@ export class TableMachine extends TableState {
       const each = [];
       for (const result of results) each.push(...(await this.#withValues([result])));
       return each;
+    }
+  }
+
+  /** Converts the expiries of the values that were read, in place. An item without a value has none, or the id of a stream there. */
+  #convertExpiries(results: readonly (Result<Location> | Refusal)[]): void {
+    const dateOf = this.#running.clock.converter();
+    if (dateOf === SAME_DATE) return;
+    for (const result of results) {
+      for (const item of itemsOf(result))
+        if (item[ITEM_VALUE] !== null && item[ITEM_EXPIRY] > 0) item[ITEM_EXPIRY] = dateOf(logTime(item[ITEM_EXPIRY]));
     }
   }
 

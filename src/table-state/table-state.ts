@@ -48,6 +48,7 @@ import {
 } from './table-calls.js';
 import { readPage, TOUCH_WORK, WORK, workOf } from './table-reads.js';
 import { COMMAND_BYTES, type SpaceSnapshot, ValueSpace } from './value-space.js';
+import type { LogTime } from '../conventions/log-time.js';
 
 /** The leader's settings, which commands carry because they may differ between nodes. */
 export interface Limits {
@@ -144,6 +145,11 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
       segmentBytes < this.#limits.segmentBytes &&
       this.history.oldestInput < this.#input - HISTORY.segments * segmentBytes
     );
+  }
+
+  /** Whether a key's time is over, although no entry has deleted it yet. */
+  hasExpiredKey(now: LogTime): boolean {
+    return (this.index.nextExpiry?.at ?? Infinity) <= now;
   }
 
   apply(command: TableCommand, entry: Entry): Outcome[] | null {

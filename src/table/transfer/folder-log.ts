@@ -50,7 +50,8 @@ export async function findLog(folder: string, topic: string = LOCAL_TOPIC): Prom
       base: segment.base,
       end: segments[i + 1]?.base ?? end,
     }));
-    return new StoredLog(folder, source, stored, logStart);
+    const last = segments.findLast(({ length }) => length > 0);
+    return new StoredLog(folder, source, stored, logStart, last?.lastAppend ?? last?.dating?.at);
   };
   try {
     const overlay = new OverlayDisk(files);

@@ -60,6 +60,8 @@ interface Session {
 export class LossyReplay {
   /** Whether keys may be missing whose names are lost too. */
   hasLostKeys = false;
+  /** The time of the last record that was applied. */
+  time = 0;
   /** The missing and the uncertain keys, whether they are in the index or not. */
   readonly doubts = new Map<string, Doubt>();
   readonly #index: KeyIndex;
@@ -94,6 +96,7 @@ export class LossyReplay {
   /** Takes the whole log in order, since sessions and staged batches may have begun before the first gap. */
   apply(record: StoredRecord): void {
     const [kind] = record.value;
+    this.time = Math.max(this.time, record.time);
     if (kind === MachineRecord.End) this.#sessionOf((decodeRecord(record.value) as SessionKey)[0]).next = Infinity;
     if (kind === MachineRecord.Request) this.#beginRequest(record);
     if (kind !== MachineRecord.Command) return;

@@ -38,7 +38,7 @@ export async function salvageTable(
   target: LinkOptions,
   onDoubt: (key: Buffer, doubt: Doubt) => void,
 ): Promise<Salvaged> {
-  const { state, gap } = await replay(log);
+  const { state, gap, time } = await replay(log);
   const rest = new LossyReplay(state, gap?.offset ?? Infinity);
   const damage = await readThrough(log, Math.min(log.start, gap?.offset ?? Infinity), rest);
   const idShift = randomInt(1, MAX_STREAM_ID);
@@ -55,7 +55,7 @@ export async function salvageTable(
       report(key, 'missing');
       marks.push(...markFor(state.index, key));
     };
-    for await (const { entries } of pagesOf(log, state, ALL_KEYS, onLost)) {
+    for await (const { entries } of pagesOf(log, state, Math.max(time, rest.time), ALL_KEYS, onLost)) {
       for (const { key } of entries) report(key, rest.doubtOf(keyOf(key)));
       await writer.add([...entries, ...marks.splice(0)].map((entry) => ({ ...entry, key: newKeyOf(entry.key) })));
     }

@@ -33,11 +33,20 @@ export class StoredLog {
   readonly name: string;
   readonly start: number;
   readonly segments: readonly StoredSegment[];
+  /** The wall clock at the log's last append, if a checkpoint has recorded it. */
+  readonly lastAppend: number | undefined;
   readonly #files: ReadableFiles;
   readonly #stretches = new Map<StoredSegment, Stretch[]>();
 
-  constructor(name: string, files: ReadableFiles, segments: readonly StoredSegment[], start: number) {
+  constructor(
+    name: string,
+    files: ReadableFiles,
+    segments: readonly StoredSegment[],
+    start: number,
+    lastAppend?: number,
+  ) {
     this.name = name;
+    this.lastAppend = lastAppend;
     this.start = start;
     this.segments = segments;
     this.#files = files;

@@ -10,6 +10,7 @@ import { TableState } from '../../table-state/table-state.js';
 import { hasExpired, type KeyEntry, type Page } from './entries.js';
 import type { Gap } from './segment-walk.js';
 import type { StoredLog } from './stored-log.js';
+import { leadAfterDowntime } from '../../machine/leader-clock.js';
 
 /** Pages are large, so that many of their values are neighbours in the log. */
 const PAGE = { keys: 65_536, bytes: 16 * 2 ** 20 };
@@ -20,17 +21,19 @@ export interface Replayed {
   readonly state: TableState;
   /** The gap at which the replay has stopped; undefined if it has reached the log's end. */
   readonly gap: Gap | undefined;
+  /** The time of the last entry that was applied. */
+  readonly time: number;
 }
 
 /** Reads a range of a table that must be intact. Yields at least one page. @throws VarveError CORRUPT_LOG */
 export async function* storedPages(log: StoredLog, range: Range): AsyncGenerator<Page> {
-  const { state, gap } = await replay(log);
+  const { state, gap, time } = await replay(log);
   if (gap !== undefined)
     throw new VarveError(
       'CORRUPT_LOG',
       `${log.name}: cannot read the records from offset ${gap.offset}: ${gap.reason}`,
     );
-  yield* pagesOf(log, state, range, (key) => {
+  yield* pagesOf(log, state, time, range, (key) => {
     throw new VarveError('CORRUPT_LOG', `${log.name}: the value of key ${quoted(key.toString())} is corrupted`);
   });
 }
@@ -44,22 +47,27 @@ export async function replay(log: StoredLog): Promise<Replayed> {
   if (snapshot !== undefined) await machine.restore(snapshot.asOf, partsOf(log, snapshot));
   for await (const items of log.read(machine.next)) {
     for (const item of items) {
-      if ('reason' in item) return { state, gap: item };
+      if ('reason' in item) return { state, gap: item, time: machine.time };
       machine.apply(item.offset, item.time, item.value, item.body);
       while (state.isApplying) state.applySlice();
     }
   }
-  return { state, gap: undefined };
+  return { state, gap: undefined, time: machine.time };
 }
 
-/** Reads the keys that have not expired, with their values. @param onLost called in place of a key whose value cannot be read */
+/**
+ * Reads the keys that have not expired, with their values, and with expiries by this machine's clock.
+ * @param time that of the log's last entry
+ * @param onLost called in place of a key whose value cannot be read
+ */
 export async function* pagesOf(
   log: StoredLog,
   state: TableState,
+  time: number,
   range: Range,
   onLost: (key: Buffer) => void,
 ): AsyncGenerator<Page> {
-  for (const rows of liveRows(state, range)) {
+  for (const rows of liveRows(state, range, leadAfterDowntime(time, log.lastAppend, Date.now()))) {
     const found = await log.readPlaces(rows.flatMap(([, { value }]) => placesOf(value)));
     const entries: KeyEntry[] = [];
     for (const [key, { value, expiresAt }] of rows) {
@@ -71,11 +79,12 @@ export async function* pagesOf(
   }
 }
 
-function* liveRows({ index }: TableState, range: Range): Generator<KeyRow[]> {
+function* liveRows({ index }: TableState, range: Range, leadMs: number): Generator<KeyRow[]> {
   const now = Date.now();
   let rows: KeyRow[] = [];
   let bytes = 0;
-  for (const [key, row] of index.range(range)) {
+  for (const [key, stored] of index.range(range)) {
+    const row = leadMs > 0 && stored.expiresAt > 0 ? { ...stored, expiresAt: stored.expiresAt - leadMs } : stored;
     if (hasExpired(row, now)) continue;
     rows.push([key, row]);
     for (const [, , length] of placesOf(row.value)) bytes += length;
