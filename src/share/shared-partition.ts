@@ -319,7 +319,9 @@ export class SharedPartition {
       const { granted = [], time = 0, sighting: after } = await this.#submit({ type: 'acquire', key, stretch, claim });
       for (const [first, last, deliveries] of granted)
         this.#host.counts[deliveries > 1 ? 'redeliver' : 'acquire'] += last - first + 1;
-      if (granted.length > 0) return { read: read!, granted, until: time + durationMs };
+      // The hold has only just begun, also if the log's time is ahead.
+      const until = Math.min(time, this.#host.node.environment.now()) + durationMs;
+      if (granted.length > 0) return { read: read!, granted, until };
       sighting = after;
     }
     return undefined;

@@ -20,6 +20,7 @@ import { MQTT_FEATURES } from '../../conventions/machine-features.js';
 import { type Entry, type PartedStateMachine, qualifyName, type SessionInfo } from '../../main.js';
 import { Deadlines } from './deadlines.js';
 import { type RetainedMessage, RetainedMessages, type RetainedPage, type RetainedQuery } from './retained.js';
+import { logTime, type MachineClock, STOPPED_CLOCK } from '../../conventions/log-time.js';
 
 /** After a takeover, the will waits this long for the old connection's node, which may have received a DISCONNECT. */
 const EVICTION_MS = 1000;
@@ -181,6 +182,7 @@ export class MqttMachine implements PartedStateMachine<MqttCommand, MqttResult, 
   #stamp = 0;
   #wakeAt = Infinity;
   #wokeAt = 0;
+  #clock = STOPPED_CLOCK;
   // The fields below are derived from the replicated state.
   #sessionBytes = 0;
   #sessionExpiries = new Deadlines<Session>();
@@ -227,8 +229,12 @@ export class MqttMachine implements PartedStateMachine<MqttCommand, MqttResult, 
     }
   }
 
+  onMachineClock(clock: MachineClock): void {
+    this.#clock = clock;
+  }
+
   answer([name, argument]: Question): unknown {
-    if (name === 'retained') return this.retained.page(argument);
+    if (name === 'retained') return this.retained.page(argument, this.#clock.converter());
     if (name === 'retainedStamp') return this.retained.all.length === 0 ? 0 : this.#stamp;
     if (name === 'hasPendingWill') return this.#wills.has(argument);
     if (name === 'connectionOf') return this.sessions.get(argument)?.connection;
@@ -375,7 +381,10 @@ export class MqttMachine implements PartedStateMachine<MqttCommand, MqttResult, 
       return true;
     }
     this.#wakeAt = Math.min(this.#wakeAt, time + ttlMs);
-    return this.retained.set({ key, packet, stamp: this.#stamp, storedAt: time, expiresAt: time + ttlMs }, maxBytes);
+    return this.retained.set(
+      { key, packet, stamp: this.#stamp, storedAt: logTime(time), expiresAt: logTime(time + ttlMs) },
+      maxBytes,
+    );
   }
 
   #deleteVirtualHost(vhost: string, entry: Entry): void {

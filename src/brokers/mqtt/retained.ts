@@ -1,6 +1,7 @@
 /** The retained messages, a part of the replicated state. They are sorted by topic, so a filter reads only those with its prefix. */
 import { Deadlines } from './deadlines.js';
 import { matches, prefixOf } from './topics.js';
+import type { DateOf, LogTime, WallTime } from '../../conventions/log-time.js';
 
 /** Memory that a retained message takes besides its bytes. */
 const OVERHEAD_BYTES = 512;
@@ -8,13 +9,13 @@ const OVERHEAD_BYTES = 512;
 const MANY = 64;
 const PAGE = { scanned: 2000, bytes: 256 * 1024 };
 
-export interface RetainedMessage {
+export interface RetainedMessage<Time = LogTime> {
   /** The message's virtual host and topic, separated by NUL. */
   readonly key: string;
   readonly packet: Uint8Array;
   readonly stamp: number;
-  readonly storedAt: number;
-  readonly expiresAt: number;
+  readonly storedAt: Time;
+  readonly expiresAt: Time;
 }
 
 export interface RetainedQuery {
@@ -29,7 +30,7 @@ export interface RetainedQuery {
 }
 
 export interface RetainedPage {
-  readonly messages: RetainedMessage[];
+  readonly messages: RetainedMessage<WallTime>[];
   readonly next: string | undefined;
 }
 
@@ -73,18 +74,23 @@ export class RetainedMessages {
     return this.#expiries.next;
   }
 
-  page({ vhost, filter, stamp, from, firstReliable = false }: RetainedQuery): RetainedPage {
+  page({ vhost, filter, stamp, from, firstReliable = false }: RetainedQuery, dateOf: DateOf): RetainedPage {
     const prefix = `${vhost}\0${prefixOf(filter)}`;
     const isExact = prefixOf(filter) === filter;
-    const messages: RetainedMessage[] = [];
+    const messages: RetainedPage['messages'] = [];
+    const dated = (message: RetainedMessage): RetainedMessage<WallTime> => ({
+      ...message,
+      storedAt: dateOf(message.storedAt),
+      expiresAt: dateOf(message.expiresAt),
+    });
     for (let at = this.#indexOf(from ?? prefix), scanned = 0, bytes = 0; ; at++, scanned++) {
       const message = this.all[at];
       if (!message?.key.startsWith(prefix) || (isExact && scanned > 0)) return { messages, next: undefined };
       if (scanned >= PAGE.scanned || bytes >= PAGE.bytes) return { messages, next: message.key };
       if (message.stamp > stamp || !matches(filter, message.key.slice(vhost.length + 1))) continue;
-      if (firstReliable && isReliable(message)) return { messages: [message], next: undefined };
+      if (firstReliable && isReliable(message)) return { messages: [dated(message)], next: undefined };
       if (firstReliable) continue;
-      messages.push(message);
+      messages.push(dated(message));
       bytes += sizeOf(message);
     }
   }
@@ -107,7 +113,7 @@ export class RetainedMessages {
 }
 
 /** Whether the message has QoS 1, which is in the first byte of its packet. */
-export function isReliable({ packet }: RetainedMessage): boolean {
+export function isReliable({ packet }: Pick<RetainedMessage, 'packet'>): boolean {
   return (packet[0]! & 0b110) !== 0;
 }
 

@@ -21,7 +21,7 @@ export async function cleanUp(broker: Broker, coordinator: GroupCoordinator, lea
       bytes += machine.bytesOf(ids.at(-1)!);
     await pacer.pace(Pacer.SLICE_STEPS / 4);
     const deletedTopicIds = await coordinator.resolveTopics(leader, groups);
-    const [now, isUpgraded] = [node.environment.now(), hasBoundedState(node)];
+    const [now, isUpgraded] = [leader.clock.now(), hasBoundedState(node)];
     const isDue = (id: string): boolean => machine.hasExpired(id, retentionMs, now);
     if (deletedTopicIds.length > 0 || groups.some(isDue) || (ids.length === 0 && machine.hasExpiredMarkers(now)))
       await leader.submit({ type: 'clean-up', retentionMs, deletedTopicIds, ...(isUpgraded && { groups }) });

@@ -8,6 +8,7 @@ import { coordinatorError } from '../coordinator/coordinator-topic.js';
 import { KafkaError } from '../protocol/errors.js';
 import type { GroupCommand, Leave } from './machine/commands.js';
 import type { GroupMachine, GroupObserver } from './machine/group-machine.js';
+import type { MachineClock } from '../../../conventions/log-time.js';
 
 /** Node.js treats a longer delay as 1 ms. */
 export const TIMER_MAX_MS = 0x7fff_ffff;
@@ -25,6 +26,7 @@ interface Issued {
 export class GroupLeader implements GroupObserver {
   readonly partition: number;
   readonly machine: GroupMachine;
+  readonly clock: MachineClock;
   readonly #running: RunningMachine<GroupMachine>;
   readonly #environment: Environment;
   readonly #consumerSessionMs: (groupId: string, type: 'consumer' | 'share') => number;
@@ -45,6 +47,7 @@ export class GroupLeader implements GroupObserver {
   ) {
     this.partition = partition;
     this.machine = running.machine;
+    this.clock = running.clock;
     this.#running = running;
     this.#environment = environment;
     this.#consumerSessionMs = consumerSessionMs;

@@ -9,6 +9,7 @@ import type { Broker, RequestContext } from '../server/contract.js';
 import { checkTransactionalId, transactionTopic } from './coordinator.js';
 import type { TransactionMachine } from './transaction-machine.js';
 import type { Transaction } from './types.js';
+import { msBetween } from '../../../conventions/log-time.js';
 
 /** Kafka's transaction states. The last two never occur here. */
 const STATES: ReadonlySet<string> = new Set([
@@ -56,7 +57,7 @@ async function describe(
   return {
     transactionState: transaction.state,
     transactionTimeoutMs: transaction.timeoutMs,
-    transactionStartTimeMs: transaction.startedAt,
+    transactionStartTimeMs: transaction.startedAt < 0 ? -1 : machine.clock.converter()(transaction.startedAt),
     producerId: transaction.producerId,
     producerEpoch: transaction.producerEpoch,
     topics: Array.from(topics, ([topic, partitions]) => ({ topic, partitions })),
@@ -75,16 +76,16 @@ async function list(
   });
   const states = new Set(stateFilters);
   const producerIds = new Set(producerIdFilters);
-  const now = context.node.environment.now();
   let found: Pick<Transaction, 'transactionalId' | 'producerId' | 'state'>[] = [];
   for (const machine of machines) {
+    const now = machine.clock.now();
     for (const transaction of machine.list()) {
       const { transactionalId, producerId, state, startedAt } = transaction;
       const waiting = context.budget.pace(1);
       if (waiting !== undefined) await waiting;
       if (states.size > 0 && !states.has(state)) continue;
       if (producerIds.size > 0 && !producerIds.has(producerId)) continue;
-      if (durationFilter >= 0 && now - startedAt <= durationFilter) continue;
+      if (durationFilter >= 0 && msBetween(startedAt, now) <= durationFilter) continue;
       if (context.holds('describe', 'transactionalId', transactionalId))
         found.push({ transactionalId, producerId, state });
     }

@@ -8,9 +8,18 @@ export function* openTransactions(node: Node): Iterable<TransactionActivity> {
   const coordinators = new CoordinatorTopic<TransactionMachine>(node, TRANSACTION_TOPIC);
   for (const index of coordinators.led) {
     const machine = coordinators.handle(index).local?.machine;
-    for (const { transactionalId, state, startedAt, timeoutMs, participants } of machine?.listOpen() ?? []) {
+    if (machine === undefined) continue;
+    const dateOf = machine.clock.converter();
+    for (const { transactionalId, state, startedAt, timeoutMs, participants } of machine.listOpen()) {
       const partitions = participants.map(({ topic, partition }) => ({ topic, partition }));
-      yield { id: shortName(transactionalId), protocol: 'kafka', state, startedAt, timeoutMs, partitions };
+      yield {
+        id: shortName(transactionalId),
+        protocol: 'kafka',
+        state,
+        startedAt: dateOf(startedAt),
+        timeoutMs,
+        partitions,
+      };
     }
   }
 }

@@ -10,6 +10,7 @@ import type { Broker } from '../server/contract.js';
 import { placeInSeries } from './retired-ids.js';
 import { isUsedOnce, type TransactionMachine } from './transaction-machine.js';
 import type { RetireCommand } from './types.js';
+import { type LogTime, logTime, plusMs } from '../../../conventions/log-time.js';
 
 /** This many of the latest ids in a numbered series are not retired, since they are likely to be in use. */
 const RECENT_NUMBERS = 16;
@@ -55,7 +56,8 @@ export async function makeRoom(broker: Broker, running: RunningMachine<Transacti
     Math.abs(now - last.at) >= SEARCH_INTERVAL_MS
   ) {
     const retire = async (): Promise<void> => {
-      const commands = await planRetirement(machine, isShort ? now - IDLE_MS : 0, new Pacer(node.environment));
+      const idleBefore = isShort ? plusMs(machine.clock.now(), -IDLE_MS) : logTime(0);
+      const commands = await planRetirement(machine, idleBefore, new Pacer(node.environment));
       // Errors are ignored: the client's own command then fails too, and reports the error.
       for (const command of commands) await running.submit(command).catch(() => {});
       search.bytes = machine.bytes;
@@ -73,7 +75,7 @@ export async function makeRoom(broker: Broker, running: RunningMachine<Transacti
  */
 export async function planRetirement(
   machine: TransactionMachine,
-  idleBefore: number,
+  idleBefore: LogTime,
   pacer: Pacer,
 ): Promise<RetireCommand[]> {
   const latest = new Map<string, number>();

@@ -39,6 +39,7 @@ import type {
   TransactionsPart,
   TransactionState,
 } from './types.js';
+import { logTime, type MachineClock, STOPPED_CLOCK } from '../../../conventions/log-time.js';
 
 export interface ErrorResult {
   readonly error:
@@ -117,6 +118,8 @@ const UNKNOWN_PRODUCER: ErrorResult = { error: 'INVALID_PRODUCER_ID_MAPPING' };
 export class TransactionMachine implements StateMachine<TransactionCommand, Outcome | null, TransactionSnapshot> {
   /** Splits a snapshot into parts. Undefined until the first command of feature level 6, since earlier releases cannot restore parts. */
   snapshotParts: (() => Iterable<TransactionsPart>) | undefined;
+  /** The clock with which `startedAt` and `changedAt` may be compared. */
+  clock = STOPPED_CLOCK;
   readonly #effects: TransactionEffects;
   #idExpiryMs = ID_EXPIRY_MS;
   #retired = new RetiredIds();
@@ -222,6 +225,10 @@ export class TransactionMachine implements StateMachine<TransactionCommand, Outc
   describe(transactionalId: string): Transaction | undefined {
     const transaction = this.#find(transactionalId);
     return transaction && toPlain(transaction);
+  }
+
+  onMachineClock(clock: MachineClock): void {
+    this.clock = clock;
   }
 
   wakeAt(): number | undefined {
@@ -337,8 +344,8 @@ export class TransactionMachine implements StateMachine<TransactionCommand, Outc
       timeoutMs: this.#retired.delete(transactionalId)!.timeoutMs,
       state: 'Empty',
       participants: new Map(),
-      startedAt: -1,
-      changedAt: entry.time,
+      startedAt: logTime(-1),
+      changedAt: logTime(entry.time),
       deadline: 0,
     };
     this.#enter(transaction, 'Empty', this.#idExpiryMs, entry);
@@ -374,8 +381,8 @@ export class TransactionMachine implements StateMachine<TransactionCommand, Outc
       timeoutMs,
       state: 'Empty',
       participants: new Map(),
-      startedAt: -1,
-      changedAt: entry.time,
+      startedAt: logTime(-1),
+      changedAt: logTime(entry.time),
       deadline: 0,
     };
     invariant(!this.#open.has(transactionalId), 'a new instance replaces an open transaction');
@@ -389,7 +396,7 @@ export class TransactionMachine implements StateMachine<TransactionCommand, Outc
     if (transaction.state !== 'Ongoing') {
       if (transaction.producerEpoch > MAX_PRODUCER_EPOCH) return FENCED;
       if (transaction.coordinatorEpoch >= COORDINATOR_EPOCH_LIMITS.begin) return UNKNOWN_PRODUCER;
-      transaction.startedAt = entry.time;
+      transaction.startedAt = logTime(entry.time);
       this.#enter(transaction, 'Ongoing', transaction.timeoutMs, entry);
     }
     for (const participant of participants) transaction.participants.set(keyOf(participant), participant);
@@ -411,7 +418,7 @@ export class TransactionMachine implements StateMachine<TransactionCommand, Outc
       if (transaction.producerEpoch > MAX_PRODUCER_EPOCH) return FENCED;
       // A producer may abort without knowing whether any of its writes has begun the transaction.
       if (transaction.state !== 'Ongoing' && result === 'commit') return INVALID_STATE;
-      if (transaction.state !== 'Ongoing') transaction.startedAt = entry.time;
+      if (transaction.state !== 'Ongoing') transaction.startedAt = logTime(entry.time);
       this.#bump(transaction, command, result, entry);
     }
     if (resultOf(transaction.state) !== result) return INVALID_STATE;
@@ -499,7 +506,7 @@ export class TransactionMachine implements StateMachine<TransactionCommand, Outc
     this.#mapOf(transaction.state).delete(transaction.transactionalId);
     this.#mapOf(state).set(transaction.transactionalId, transaction);
     transaction.state = state;
-    transaction.changedAt = entry.time;
+    transaction.changedAt = logTime(entry.time);
     this.#setDeadline(transaction, entry.time + forMs);
   }
 

@@ -5,6 +5,7 @@
 import { KAFKA_TRANSACTION_FEATURES } from '../../../conventions/machine-features.js';
 import type { TransactionResult } from '../../../main.js';
 import type { Seal } from '../coordinator/homes.js';
+import type { LogTime } from '../../../conventions/log-time.js';
 
 /** A transaction's state, under the names that Kafka's DescribeTransactions reports. */
 export type TransactionState =
@@ -45,9 +46,9 @@ export interface Transaction<Participants = readonly Participant[]> {
   /** Participants that have no marker yet. */
   readonly participants: Participants;
   /** When the transaction began; −1 in the state Empty. */
-  startedAt: number;
+  startedAt: LogTime;
   /** When the transaction entered its current state. */
-  changedAt: number;
+  changedAt: LogTime;
   /** Depending on the state: when the transaction times out, the next round of markers begins, or the id expires. */
   deadline: number;
 }

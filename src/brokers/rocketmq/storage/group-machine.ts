@@ -5,6 +5,7 @@
 import { ROCKETMQ_GROUP_FEATURES } from '../../../conventions/machine-features.js';
 import { type Entry, invariant, type SessionInfo, type StateMachine } from '../../../main.js';
 import { QUEUE_NUMBERS } from '../protocol/message.js';
+import { type MachineClock, STOPPED_CLOCK } from '../../../conventions/log-time.js';
 
 /** How long a queue lock lasts, as in RocketMQ. A client renews its locks every 20 s, and stops using one after 30 s without a renewal. */
 export const LOCK_MS = 60_000;
@@ -70,6 +71,7 @@ export type GroupQuestion =
   | { readonly type: 'configured' }
   | { readonly type: 'readers'; readonly topicId: string }
   | { readonly type: 'offset'; readonly group: string; readonly queue: QueueRef; readonly formerIds: readonly string[] }
+  // Only a leader of 0.7.0 or earlier reads `now`.
   | { readonly type: 'has-locks'; readonly group: string; readonly now: number }
   | { readonly type: 'queue'; readonly number: number };
 
@@ -119,6 +121,7 @@ export class GroupMachine implements StateMachine<GroupCommand, unknown, Snapsho
   #numbers = new Map<string, number>();
   #lastNumber = 0;
   #tickAt: number | undefined;
+  #clock = STOPPED_CLOCK;
   #groupBytes = 0;
   readonly #allowsParts: () => boolean;
 
@@ -164,6 +167,10 @@ export class GroupMachine implements StateMachine<GroupCommand, unknown, Snapsho
     }
   }
 
+  onMachineClock(clock: MachineClock): void {
+    this.#clock = clock;
+  }
+
   answer(question: GroupQuestion): unknown {
     if (question.type === 'names') return this.names();
     if (question.type === 'queue') return this.#queues.get(question.number);
@@ -185,7 +192,7 @@ export class GroupMachine implements StateMachine<GroupCommand, unknown, Snapsho
         return found.find((committed) => committed !== undefined)?.[1];
       }
       case 'has-locks':
-        return [...(group?.locks.values() ?? [])].some(({ until }) => until > question.now);
+        return [...(group?.locks.values() ?? [])].some(({ until }) => until > this.#clock.now());
     }
   }
 

@@ -25,6 +25,7 @@ import { ConsumerGroup, type ConsumerSnapshot } from './consumer-group.js';
 import { type CommittedOffset, GroupOffsets, type OffsetsSnapshot } from './group-offsets.js';
 import { ShareGroup, type ShareSnapshot } from './share-group.js';
 import { membershipBytes } from './sizes.js';
+import type { LogTime } from '../../../../conventions/log-time.js';
 
 export type Membership = ClassicGroup | ConsumerGroup | ShareGroup;
 
@@ -213,7 +214,7 @@ export class GroupMachine implements PartedStateMachine<GroupCommand, number | n
   }
 
   /** Whether a `clean-up` without deleted topics would remove anything of the group. */
-  hasExpired(groupId: string, retentionMs: number, time: number): boolean {
+  hasExpired(groupId: string, retentionMs: number, time: LogTime): boolean {
     const group = this.groups.get(groupId);
     if (group === undefined) return false;
     const isExpired = expiryTest(group, retentionMs, time);
@@ -221,7 +222,7 @@ export class GroupMachine implements PartedStateMachine<GroupCommand, number | n
     return isUnused(group);
   }
 
-  hasExpiredMarkers(time: number): boolean {
+  hasExpiredMarkers(time: LogTime): boolean {
     for (const [_producerId, _epoch, at] of this.#markers.values()) if (at + MARKER_RETENTION_MS <= time) return true;
     return false;
   }
