@@ -249,7 +249,10 @@ export class BrokerSimulation implements World {
     if (this.#failure !== undefined) throw this.#failure.error;
     if (this.now > this.#deadline.at) throw new RunError('liveness', this.#deadline.why());
     // Extend the run if nothing was acknowledged yet, since it would prove nothing.
-    const endMs = this.#options.simulatedMs + (this.#happened['acknowledged']! > 0 ? 0 : LIVENESS_MS);
+    const endMs =
+      this.#options.simulatedMs +
+      (this.#workload.extraMs ?? 0) +
+      (this.#happened['acknowledged']! > 0 ? 0 : LIVENESS_MS);
     if (!this.isStopped && this.now >= endMs) {
       if (this.#happened['acknowledged'] === 0) throw new RunError('liveness', 'nothing was ever acknowledged');
       this.isStopped = true;

@@ -97,6 +97,8 @@ export const ACCIDENTS: Readonly<Record<string, Accident>> = {
   'restores of one node': (stage) => restoreOf(stage, [stage.random.pick(stage.site.nodes)]),
   'clocks that were ahead': async ({ site, sleep, write }) => {
     for (const { machine } of site.nodes) machine.wallOffsetMs += 365 * DAY_MS;
+    // A running node would distrust the step, and store no date that needs a remedy.
+    for (const node of site.nodes) site.restart(node);
     await sleep(2000);
     await write();
     return () => {

@@ -53,6 +53,8 @@ export interface Workload {
    * Whether the workload ends its own faults, which may outlast `isStopped`. The simulation then does not heal them when the load stops.
    */
   readonly endsItsFaults?: boolean;
+  /** Lengthens the run, for an accident that takes longer than a usual one. */
+  readonly extraMs?: number;
   /** The log that `faults` may corrupt. Without one, no fault destroys flushed data. */
   readonly damaged?: DamagedMachine;
   /** The probability that each of these failpoints (`buggify`) happens. */
@@ -77,6 +79,7 @@ export type WorkloadFactory = (world: World) => Workload;
 export const WORKLOADS: Readonly<Record<string, () => Promise<WorkloadFactory>>> = {
   amqp: async () => (await import('./amqp-workload.js')).amqpWorkload,
   clients: async () => (await import('./clients-workload.js')).clientsWorkload,
+  clocks: async () => (await import('./clocks-workload.js')).clocksWorkload,
   deletion: async () => (await import('./deletion-workload.js')).deletionWorkload,
   devices: async () => (await import('./devices-workload.js')).devicesWorkload,
   healing: async () => (await import('./healing-workload.js')).healingWorkload,

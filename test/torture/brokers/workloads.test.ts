@@ -7,6 +7,7 @@ test.each([
   ['amqp', 2, { simulatedMs: 6000 }, ['dead letters']],
   ['clients', 1, { simulatedMs: 6000, faultEveryMs: 2000 }, ['commits']],
   ['clients', 2, { simulatedMs: 6000, faultEveryMs: 2000 }, ['commits']],
+  ['clocks', 1, { simulatedMs: 30_000 }, ['brief wrong times', 'leader changes', 'durations']],
   ['devices', 1, { simulatedMs: 20_000 }, ['requests given up']],
   ['kafka', 1, { simulatedMs: 15_000 }, ['commits']],
   ['kafka', 2, { simulatedMs: 15_000 }, ['commits']],
