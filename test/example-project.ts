@@ -4,6 +4,7 @@ import { mkdir, readFile, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { expect, onTestFinished } from 'vitest';
 import { temporaryDirectory } from './temporary-directory.js';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
@@ -40,4 +41,26 @@ export async function compileExample(name: string): Promise<string> {
   // test/docs/readme.test.ts checks the declarations themselves.
   await tsc(project, `${line} --strict --noUncheckedIndexedAccess --exactOptionalPropertyTypes --skipLibCheck`);
   return project;
+}
+
+/** What a program says that it prints, in its comments `// prints: …`. */
+export function documentedOutput(code: string): string {
+  return Array.from(code.matchAll(/\/\/ prints: (.*\n)/g), ([, line]) => line).join('');
+}
+
+/**
+ * Runs a program of the manual until it exits. One that waits for Ctrl-C gets that once it has printed its documented lines.
+ * @returns what it has printed
+ */
+export async function runDocumented(file: string, cwd: string): Promise<string> {
+  const code = await readFile(file, 'utf8');
+  const running = promisify(execFile)(process.execPath, [file], { cwd });
+  onTestFinished(() => void running.child.kill('SIGKILL'));
+  let output = '';
+  running.child.stdout!.on('data', (text) => {
+    output += text;
+    if (code.includes('SIGINT') && output === documentedOutput(code)) running.child.kill('SIGINT');
+  });
+  expect((await running).stderr).toBe('');
+  return output;
 }

@@ -10,6 +10,8 @@ import { problemsOfAddons } from '../scripts/addon-targets.mjs';
 import { installManager, MANAGERS } from './package/managers.mjs';
 import { commitWorkingTree, copyProject, pathWithoutCompiler, RUNNERS, root, run } from './package/workspace.mjs';
 import { sharedDirectory } from './temporary-directory.js';
+import { blocksOf } from './docs/pages.js';
+import { documentedOutput, runDocumented } from './example-project.js';
 import { onRequest } from './requirements.js';
 
 /** Needs the addon, each codec and the table. Prints "b". */
@@ -25,11 +27,12 @@ const NATIVE_PROGRAM = `import { mkdtempSync } from 'node:fs';
   console.log(await table.get('a'));
   await table.close();`;
 
+/** The log, the job queue and the table. */
 async function expectReadmeExample(project: string): Promise<void> {
-  const example = /```ts\n([\s\S]*?)```/.exec(readFileSync(join(root, 'README.md'), 'utf8'))![1]!;
-  writeFileSync(join(project, 'example.js'), example);
-  const { stdout } = await run(project, process.execPath, ['example.js']);
-  expect(stdout.trim().split('\n')).toEqual([...example.matchAll(/\/\/ prints: (.*)$/gm)].map((match) => match[1]));
+  for (const example of blocksOf('README.md', 'ts').slice(0, 3)) {
+    writeFileSync(join(project, 'example.js'), example);
+    expect(await runDocumented(join(project, 'example.js'), project)).toBe(documentedOutput(example));
+  }
 }
 
 async function expectBenchReport(project: string): Promise<void> {

@@ -10,13 +10,14 @@ const node = await Node.start({
 const brokers = [`127.0.0.1:${node.port}`];
 
 const admin = new Admin({ brokers });
-await admin.createTopic('orders', { partitions: 3 });
+await admin.ensureTopic('orders', { partitions: 3 });
 await admin.alterTopic('orders', { retentionMs: 86_400_000 });
 const [orders] = await admin.describeTopics(['orders']);
 console.log(orders.settings.retentionMs); // prints: 86400000
 
-await createBackup({ brokers, directory: './backup' });
-const { logs } = await verifyBackup('./backup');
+const directory = `./backup-${Date.now()}`;
+await createBackup({ brokers, directory });
+const { logs } = await verifyBackup(directory);
 console.log(logs.filter(({ topic }) => topic === 'orders').length); // prints: 3
 await admin.close();
 await node.close();

@@ -5,9 +5,9 @@ const table = new Table({ directory: './table' });
 await table.put('session/ada', 'online', { ttlMs: 3_600_000 });
 console.log(await table.get('session/ada')); // prints: online
 
-// Revision 0 means that the key must be absent, so only the first owner gets the lock.
-for (const owner of ['ada', 'bob']) {
-  await table.batchIf([{ key: 'lock', revision: 0 }], [{ type: 'put', key: 'lock', value: owner }]);
+// Revision 0 means that the key must be absent, so only the first user gets the name.
+for (const user of ['ada', 'bob']) {
+  await table.batchIf([{ key: 'name/root', revision: 0 }], [{ type: 'put', key: 'name/root', value: user }]);
 }
-console.log(await table.get('lock')); // prints: ada
+console.log(await table.get('name/root')); // prints: ada
 await table.close();

@@ -9,13 +9,14 @@ import { ACTIVEMQ_CLIENT } from '../../bench/peers/activemq.js';
 import { install } from '../../bench/peers/install.js';
 import { ROCKETMQ_CLIENT } from '../../bench/peers/rocketmq.js';
 import { freePorts } from '../../harness/free-ports.js';
+import { documentedOutput } from '../example-project.js';
 import { onRequest } from '../requirements.js';
 import { temporaryDirectory } from '../temporary-directory.js';
-import { blocksOf, commandsOf, documentedOutput, root } from './pages.js';
+import { blocksOf, commandsOf, root, withTasks } from './pages.js';
 
 const pathOf = (file: string) => fileURLToPath(new URL(file, root));
 
-/** Runs the page's program twice against the page's `varve dev`, on free ports. The tasks go after the program's last empty line. */
+/** Runs the page's program twice against the page's `varve dev`, on free ports. */
 async function expectDocumentedOutput(
   page: string,
   port: number,
@@ -25,10 +26,8 @@ async function expectDocumentedOutput(
   libraries: object,
 ) {
   const path = `docs/reference/${page}.md`;
-  const [program, ...tasks] = blocksOf(path, language);
   const [freePort] = await freePorts(3, { consecutive: true });
-  const end = program.lastIndexOf('\n\n');
-  const code = [program.slice(0, end), ...tasks, program.slice(end)].join('\n').replace(`:${port}`, `:${freePort}`);
+  const code = withTasks(blocksOf(path, language)).replace(`:${port}`, `:${freePort}`);
   const folder = temporaryDirectory();
   writeFileSync(join(folder, file), code);
   for (const [name, target] of Object.entries(libraries)) symlinkSync(target, join(folder, name));
@@ -38,7 +37,6 @@ async function expectDocumentedOutput(
   const running = promisify(execFile)(process.execPath, [pathOf('dist/src/cli/main.js'), ...args], { cwd: folder });
   onTestFinished(() => void running.child.kill());
   const { stdout } = await running;
-  expect(tasks).not.toEqual([]);
   expect(stdout).toBe(documentedOutput(code));
 }
 

@@ -25,7 +25,8 @@ export function commandsOf(block: string): string[][] {
   return Array.from(commands, ([, words]) => words!.split(/ +/));
 }
 
-/** What a program says that it prints, in its comments `// prints: …`. */
-export function documentedOutput(code: string): string {
-  return Array.from(code.matchAll(/\/\/ prints: (.*\n)/g), ([, line]) => line).join('');
+/** A page's first program with its tasks, which go before the program's last paragraph. */
+export function withTasks([program, ...tasks]: string[]): string {
+  const end = program!.lastIndexOf('\n\n');
+  return [program!.slice(0, end), ...tasks, program!.slice(end)].join('\n');
 }

@@ -1,105 +1,94 @@
-// The programs of the README and the manual print their documented output. Those in TypeScript compile against the published types.
-import { execFile } from 'node:child_process';
-import { symlinkSync, writeFileSync } from 'node:fs';
+// The programs of the README and the manual print their documented output, and can be run again. Those in TypeScript compile against the
+// published types.
+import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { promisify } from 'node:util';
-import { beforeAll, expect, test } from 'vitest';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { openQueues, queueMachines } from '../../src/queue/main.js';
 import { freePorts, TestCluster } from '../cluster/harness.js';
-import { createProject, tsc } from '../example-project.js';
+import { createProject, documentedOutput, runDocumented, tsc } from '../example-project.js';
 import { sharedDirectory } from '../temporary-directory.js';
-import { blocksOf, filesOf, read, root } from './pages.js';
+import { blocksOf, filesOf, read, root, withTasks } from './pages.js';
 
 const project = sharedDirectory();
-const reference = (page: string) => blocksOf(`docs/reference/${page}.md`, 'ts');
-const [embedded, replicated] = blocksOf('README.md', 'ts');
-const library = filesOf('examples/library', /\.mjs$/).map((file) => [file, `library-${basename(file, '.mjs')}`]);
-let programs: Record<string, string>;
-let outputs: Record<string, string>;
+const reference = (page: string, language = 'ts') => blocksOf(`docs/reference/${page}.md`, language);
+const [log, queue, table, replicated] = blocksOf('README.md', 'ts');
+const [queueLine, tableLine] = blocksOf('README.md', 'js')[0].split('\n');
+const queues = reference('queues');
+const tables = reference('tables', 'js');
+const lock = tables.findIndex((block) => block.includes('withLock'));
 
-const RUNNER = `
-  import { mkdirSync, rmSync } from 'node:fs';
-  for (const name of process.argv.slice(1)) {
-    mkdirSync(name);
-    process.chdir(name);
-    await import('./' + name + '.js');
-    process.chdir('..');
-    rmSync(name, { recursive: true });
-    process.stdout.write('\\0');
-  }`;
+const TYPESCRIPT = {
+  'readme-log': log,
+  'readme-queue': queue,
+  'readme-table': table,
+  'readme-replicated-queue': queue.replace(/const queues = .*/, queueLine),
+  'readme-replicated-table': table.replace(/const table = .*/, tableLine),
+  'readme-replicated-log': replicated,
+  'embedding-tour': reference('embedding').join('\n'),
+  'table-streams': reference('table-streams')[0],
+  machines: reference('machines')[0],
+  'host-process': reference('host-process')[0],
+  queues: queues[0],
+  'queues-tasks': queues.slice(1, -1).join('\n'),
+  'queues-on-a-node': queues.at(-1),
+  clients: withTasks(reference('clients')),
+  durability: reference('durability')[0],
+  ...Object.fromEntries(
+    filesOf('examples/library', /\.mjs$/).map((file) => [`library-${basename(file, '.mjs')}`, read(file)]),
+  ),
+};
+const JAVASCRIPT = {
+  embedding: reference('embedding', 'js')[0],
+  tables: withTasks(tables.slice(0, lock)),
+  'tables-lock': tables[lock],
+  testing: blocksOf('docs/guides/testing.md', 'js')[0],
+  tuning: blocksOf('docs/guides/tuning.md', 'js')[0],
+};
+const PROGRAMS = { ...TYPESCRIPT, ...JAVASCRIPT };
 
-/**
- * Runs each `<name>.js` of the project in an empty directory. They share one process, which loads Varve once, and which exits only
- * if none of them has left anything open.
- * @returns the output of each, by name
- */
-async function runPrograms(names: string[]): Promise<Record<string, string>> {
-  const args = ['--input-type=module', '--eval', RUNNER, ...names];
-  const { stdout } = await promisify(execFile)(process.execPath, args, { cwd: project });
-  const outputs = stdout.split('\0');
-  const late = outputs.pop();
-  if (late !== '') throw new Error(`printed after the last program had ended: ${late}`);
-  return Object.fromEntries(names.map((name, i) => [name, outputs[i]]));
-}
+let cluster: TestCluster;
+afterAll(() => cluster.close());
 
 beforeAll(async () => {
+  cluster = await TestCluster.start(1, { machines: queueMachines() });
+  await openQueues(cluster.node(1), { shards: 1 });
   const [port, ...ports] = await freePorts(4);
-  programs = {
-    embedded,
-    replicated: replicated.replace('9101, 9102, 9103', ports.join()),
-    embedding: reference('embedding').join('\n'),
-    tables: reference('tables')[0],
-    'table-streams': reference('table-streams')[0],
-    machines: reference('machines')[0].replace('9301', String(port)),
-    host: reference('host-process')[0].replace('9301', String(port)),
-    queues: reference('queues').join('\n'),
-  };
-  for (const [file, name] of library) programs[name] = read(file).replace('9101, 9102, 9103', ports.join());
-  // These examples need a cluster, so they are only compiled.
-  const clients = [
-    'const brokers: string[] = [];',
-    'async function bill(_key: Buffer | null, _value: Buffer | null): Promise<void> {}',
-    ...reference('clients'),
-  ].join('\n');
+  const withFreePorts = (code: string) =>
+    code.replace(
+      /9101, 9102, 9103|9101|9301/g,
+      (found) => ({ 9101: cluster.node(1).port, 9301: port })[found] ?? ports,
+    );
+
   await createProject(project);
-  for (const [name, code] of Object.entries({ ...programs, clients })) writeFileSync(join(project, `${name}.ts`), code);
+  symlinkSync(fileURLToPath(new URL('node_modules/amqplib', root)), join(project, 'node_modules/amqplib'));
+  for (const [name, code] of Object.entries(TYPESCRIPT))
+    writeFileSync(join(project, `${name}.ts`), withFreePorts(code));
+  for (const [name, code] of Object.entries(JAVASCRIPT))
+    writeFileSync(join(project, `${name}.js`), withFreePorts(code));
   // Without skipLibCheck, the published declarations are checked too.
   const compilerOptions = { target: 'ES2023', lib: ['ES2023'], module: 'NodeNext', strict: true, types: ['node'] };
   writeFileSync(join(project, 'tsconfig.json'), JSON.stringify({ compilerOptions }));
   await tsc(project, '--skipDefaultLibCheck');
-
-  symlinkSync(fileURLToPath(new URL('node_modules/amqplib', root)), join(project, 'node_modules/amqplib'));
-  const cluster = await TestCluster.start(1);
-  for (const guide of ['testing', 'tuning']) {
-    programs[guide] = blocksOf(`docs/guides/${guide}.md`, 'js')[0].replace('9101', `${cluster.node(1).port}`);
-    writeFileSync(join(project, `${guide}.js`), programs[guide]);
-  }
-  outputs = await runPrograms(Object.keys(programs)).finally(() => cluster.close());
 });
 
-test.each([
-  ['the embedded example of the README', 'embedded'],
-  ['the replicated example of the README', 'replicated'],
-  ['the program in the blocks of docs/reference/embedding.md', 'embedding'],
-  ['the example of docs/reference/machines.md', 'machines'],
-  ['the example of docs/reference/host-process.md', 'host'],
-  ['the example of docs/reference/tables.md', 'tables'],
-  ['the example of docs/reference/table-streams.md', 'table-streams'],
-  ['the example of docs/reference/queues.md', 'queues'],
-  ['the program of docs/guides/testing.md', 'testing'],
-  ['the program of docs/guides/tuning.md', 'tuning'],
-  ...library,
-])('%s prints its documented output, and exits', (_, name) => {
-  const documented = Array.from(programs[name].matchAll(/\/\/ prints: (.*\n)/g), ([, line]) => line).join('');
-  // The program of testing.md makes its own assertions.
-  if (name !== 'testing') expect(documented).not.toBe('');
-  expect(outputs[name]).toBe(documented);
+test.each(Object.keys(PROGRAMS))(
+  'the program "%s" prints its documented output, and can be run again',
+  async (name) => {
+    const documented = documentedOutput(PROGRAMS[name]);
+    // The program of testing.md makes its own assertions.
+    if (name !== 'testing') expect(documented).not.toBe('');
+    const [file, folder] = [join(project, `${name}.js`), join(project, name)];
+    mkdirSync(folder);
+    expect(await runDocumented(file, folder)).toBe(documented);
+    await runDocumented(file, folder);
+  },
+);
+
+test('the examples of the README that need only a folder are at most 10 lines each', () => {
+  for (const example of [log, queue, table]) expect(example.trim().split('\n').length).toBeLessThanOrEqual(10);
 });
 
-test('the embedded example of the README is at most 15 lines', () => {
-  expect(embedded.trim().split('\n').length).toBeLessThanOrEqual(15);
-});
-
-test('every block of docs/reference/embedding.md is part of its program', () => {
-  expect(read('docs/reference/embedding.md').match(/```.*?```/gs)).toHaveLength(reference('embedding').length);
+test('every block of docs/reference/embedding.md is part of a program', () => {
+  expect(read('docs/reference/embedding.md').match(/```.*?```/gs)).toHaveLength(1 + reference('embedding').length);
 });

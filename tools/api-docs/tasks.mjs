@@ -54,15 +54,16 @@ export const TASKS = {
   },
   queue: {
     title: 'Queues',
-    about: 'Replicated queues, which give each message to one consumer. See also docs/reference/queues.md.',
+    about:
+      'Queues in a folder or a cluster, which give each message to one consumer. See also docs/reference/queues.md.',
     first: {
-      openQueues: 'Use the queues of a node',
-      'QueueEngine.publish': 'Store a message',
-      'QueueEngine.consume': 'Receive messages',
-      'Delivery.ack': 'Remove a message that is done',
+      openQueues: 'Use the queues of a folder, a cluster or a node',
+      'Queues.declare': 'Create a queue',
+      'Queues.publish': 'Add a job',
+      'Queues.work': 'Run the jobs of a queue',
     },
-    sections: `openQueues queueMachines QueueEngine.declare QueueEngine.publish QueueEngine.consume QueueEngine.get Delivery
-      ExtendableDelivery Message QueueSettings ConsumeOptions QueueConsumer DrainableConsumer`,
+    sections: `openQueues Queues QueueSettings Message Job WorkOptions QueueWorker queueMachines QueueEngine.declare QueueEngine.publish
+      QueueEngine.consume QueueEngine.get Delivery ExtendableDelivery ConsumeOptions QueueConsumer DrainableConsumer`,
     module: 'varve/queue',
   },
   clients: {

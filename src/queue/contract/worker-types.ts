@@ -91,7 +91,11 @@ export interface Queues {
    * @throws VarveError UNKNOWN_QUEUE, BATCH_TOO_LARGE, DISK_FULL, NOT_AUTHORIZED; OUTCOME_UNKNOWN after 30 s without a leader
    */
   publish(queue: string | Queue | readonly Queue[], message: NewMessage, options?: JobPublishOptions): Promise<boolean>;
-  /** As `FullQueueEngine.work`. */
+  /**
+   * Starts a worker, which calls the handler for each job of the queue until it is stopped. Returning acknowledges the job, and throwing
+   * has it tried again.
+   * @throws VarveError INVALID_ARGUMENT, UNKNOWN_QUEUE, NOT_AUTHORIZED; QUEUE_IN_USE if another consumer is exclusive
+   */
   work(name: string, handler: JobHandler, options?: WorkOptions): Promise<QueueWorker>;
   /** The counts of a queue. */
   stats(queue: string | Queue): Promise<QueueStats>;
