@@ -410,7 +410,7 @@ const SIMULATIONS = tier(
       name: 'exhaustion',
       about:
         'each remedy frees a full disk, the memory or the descriptors, also beside a program that takes what is freed',
-      run: 'EXHAUSTION=all npx vitest run exhaustion competitor',
+      run: 'EXHAUSTION=all npx vitest run exhaustion competitor store/volumes',
     },
     {
       name: 'full-size',

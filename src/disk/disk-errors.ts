@@ -58,6 +58,11 @@ export function isMissing(error: unknown): boolean {
   return (error as SystemError).code === 'ENOENT';
 }
 
+/** Whether a call has found a directory in the place of a file. */
+export function isDirectoryInstead(error: unknown): boolean {
+  return ((error as Error).cause as SystemError | undefined)?.code === 'EISDIR';
+}
+
 /** Whether the call changed nothing, and can be retried once there is space or a file descriptor. */
 export function isDiskFull(error: unknown): boolean {
   return error instanceof VarveError && error.code === 'DISK_FULL';
@@ -82,11 +87,18 @@ export const SHORTAGE_TEXT: Readonly<Record<Shortage, string>> = {
   'address-space': 'the process is out of address space',
 };
 
+export const NO_INODES_TEXT = 'the disk has free bytes but no free inodes';
+
 /**
  * A sentence that says which resource a store lacks; empty if it accepts appends. Older nodes report `full` without a
  * `shortage`.
  */
-export function shortageText(store: { readonly full: boolean; readonly shortage?: Shortage | undefined }): string {
+export function shortageText(store: {
+  readonly full: boolean;
+  readonly shortage?: Shortage | undefined;
+  readonly lacksInodes?: boolean;
+}): string {
+  if (store.lacksInodes) return NO_INODES_TEXT;
   return store.full ? SHORTAGE_TEXT[store.shortage ?? 'space'] : '';
 }
 

@@ -24,6 +24,8 @@ export interface DirectoryEntry {
 export interface FreeSpace {
   /** Bytes available to this user. */
   readonly freeBytes: number;
+  /** Free bytes beyond those, which the file system keeps for root or for itself. Only an allocation shows whether this process gets them. */
+  readonly privilegedBytes: number;
   readonly totalBytes: number;
   /** The file system's block size. Files take whole blocks. */
   readonly blockBytes: number;
@@ -115,7 +117,7 @@ export interface Disk {
   /** Creates a hard link at `path`, which must not exist. Not synced. */
   link(existing: string, path: string): Promise<void>;
   /**
-   * Removes files (not directories), then syncs each directory involved once. Missing files are no error. The space of a large
+   * Removes files, then syncs each directory involved once. Missing files and directories are skipped. The space of a large
    * segment comes back over the next seconds, unless the disk is nearly full.
    */
   removeFiles(paths: readonly string[]): Promise<void>;
@@ -123,6 +125,8 @@ export interface Disk {
   removeDirectory(path: string): Promise<void>;
   syncDirectory(path: string): Promise<void>;
   freeSpace(): Promise<FreeSpace>;
+  /** Whether the file system says that it has free bytes but no free inodes. This explains an ENOSPC. Never throws. */
+  lacksInodes(): boolean;
   /**
    * Resizes a placeholder file to `bytes` of allocated space. The addon syncs it.
    * @throws VarveError DISK_FULL: the file keeps the space that it had
@@ -312,9 +316,10 @@ export interface JournalOptions {
 /**
  * Whether there is space for the journal's next file. `lacking`: preallocation failed, and is retried several times a second.
  * `waiting`: the journal is stalled; what is pending becomes durable when there is space. `no-descriptor`: the file cannot be
- * opened, so the journal lengthens its current one meanwhile.
+ * opened, so the journal lengthens its current one meanwhile. `lengthened`: there is no space or no inode for the file, and the journal
+ * has lengthened its current one.
  */
-export type JournalSpace = 'enough' | 'lacking' | 'waiting' | 'no-descriptor';
+export type JournalSpace = 'enough' | 'lacking' | 'waiting' | 'no-descriptor' | 'lengthened';
 
 /**
  * One ordered stream of records for a whole data directory. Each call that submits a record takes the next ticket:

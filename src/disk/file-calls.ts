@@ -110,10 +110,25 @@ export async function syncDirectory(path: string, files: FileCalls = fileCalls):
 
 export async function freeSpace(path: string): Promise<FreeSpace> {
   try {
-    const { bavail, blocks, bsize } = await statfs(path);
-    return { freeBytes: bavail * bsize, totalBytes: blocks * bsize, blockBytes: bsize };
+    const { bavail, bfree, blocks, bsize } = await statfs(path);
+    const privilegedBytes = Math.max(0, bfree - bavail) * bsize;
+    return { freeBytes: bavail * bsize, privilegedBytes, totalBytes: blocks * bsize, blockBytes: bsize };
   } catch (error) {
     throw diskError(error, path);
+  }
+}
+
+/** XFS makes inodes from free blocks, so with less free space than this, it reports none of them free either. */
+const INODE_CHUNK_BYTES = 256 * 1024;
+
+/** @see Disk.lacksInodes */
+export function lacksInodes(path: string): boolean {
+  try {
+    const { files, ffree, bfree, bsize } = fs.statfsSync(path);
+    // A file system without a table of inodes reports a total of 0.
+    return files > 0 && ffree === 0 && bfree * bsize >= INODE_CHUNK_BYTES;
+  } catch {
+    return false;
   }
 }
 

@@ -31,8 +31,12 @@ export class JournalFiles {
   readonly #spares: Set<string>;
   readonly #onChange: () => void;
   #lacksSpace = false;
+  #failedAttempts = 0;
+  /** Whether the current file was lengthened since the attempts began to fail. */
+  #hasLengthened = false;
   #taking = false;
-  /** True while `lengthen` is waiting for disk space. */
+  #isAwaited = false;
+  /** True while `lengthen` or `awaitRoom` is waiting for disk space. */
   #lengthening = false;
   #state: 'idle' | 'preparing' | 'ready' | 'failed' = 'idle';
   #number = 0;
@@ -63,7 +67,8 @@ export class JournalFiles {
     if (this.#lengthening) return 'waiting';
     if (!this.#lacksSpace) return 'enough';
     if (isOutOfFiles(this.#failure)) return 'no-descriptor';
-    return this.#taking ? 'waiting' : 'lacking';
+    if (this.#taking) return 'waiting';
+    return this.#hasLengthened ? 'lengthened' : 'lacking';
   }
 
   /** Starts preparing the journal file with this number. One file at a time; repeated calls are harmless. */
@@ -75,21 +80,58 @@ export class JournalFiles {
     this.#preparing = this.#prepare(number);
   }
 
-  /** Waits for the journal file with this number, retrying while the disk is full, and with `awaitsDescriptor` while it cannot be opened. */
-  async take(number: number, awaitsDescriptor = true): Promise<JournalFile> {
-    const givesUp = (): boolean => !awaitsDescriptor && this.#lacksSpace && isOutOfFiles(this.#failure);
+  /** Waits for the journal file with this number, retrying while it cannot be made. */
+  async take(number: number): Promise<JournalFile> {
     for (;;) {
       this.request(number);
       this.#taking = true;
       if (this.#lacksSpace) this.#onChange();
-      while (this.#state === 'preparing' && !givesUp()) await this.#changed();
+      while (this.#state === 'preparing') await this.#changed();
       this.#taking = false;
       if (this.#state === 'ready' && this.#number === number) {
         this.#state = 'idle';
         return this.#ready!;
       }
       if (this.#ending) throw new VarveError('CLOSED', `${this.#directory} was closed`);
-      if (this.#state === 'failed' || givesUp()) throw this.#failure!;
+      if (this.#state === 'failed') throw this.#failure!;
+    }
+  }
+
+  /**
+   * Waits until the file after `current` is ready. After each failed attempt to make it, tries to grow `current` to `bytes` instead. The
+   * next file comes first, since only a file that was left can be recycled.
+   */
+  async awaitRoom(current: JournalFile, bytes: number): Promise<'ready' | 'lengthened'> {
+    this.request(current.number + 1);
+    const before = this.space;
+    this.#isAwaited = true;
+    try {
+      // An earlier failure may be outdated, so a new attempt is made first.
+      this.retry();
+      for (let seen = this.#failedAttempts; ; ) {
+        while (this.#state === 'preparing' && !(this.#lacksSpace && this.#failedAttempts > seen)) await this.#changed();
+        if (this.#state === 'ready') return 'ready';
+        if (this.#ending) throw new VarveError('CLOSED', `${this.#directory} was closed`);
+        if (!this.#lacksSpace) throw this.#failure!;
+        seen = this.#failedAttempts;
+        const isLast = this.#state === 'failed';
+        const failure = await this.#allocate(current.path, current.file, bytes);
+        if (failure === undefined) break;
+        if (!isDiskFull(failure)) throw failure;
+        // A failed call may keep blocks, which the next file needs.
+        await current.file.truncate(current.bytes).catch(() => {});
+        if (isLast) throw failure;
+        if (this.#lengthening) continue;
+        this.#lengthening = true;
+        this.#onChange();
+      }
+      this.#hasLengthened = this.#lacksSpace;
+      return 'lengthened';
+    } finally {
+      const wasStalled = this.#lengthening;
+      this.#isAwaited = false;
+      this.#lengthening = false;
+      if (wasStalled || this.space !== before) this.#onChange();
     }
   }
 
@@ -175,9 +217,11 @@ export class JournalFiles {
       try {
         this.#ready = await this.#makeWhatFits(number);
         this.#lacksSpace = false;
+        this.#hasLengthened = false;
         this.#state = 'ready';
       } catch (error) {
         this.#failure = error as VarveError;
+        this.#failedAttempts++;
         this.#lacksSpace = this.#failure.code === 'DISK_FULL';
         if (!this.#lacksSpace || this.#gaveUpWaiting) this.#state = 'failed';
       }
@@ -237,7 +281,7 @@ export class JournalFiles {
     do {
       await file.writeZeros(file.size, Math.min(bytes, file.size + pieceBytes));
       if (this.#ending) throw new VarveError('CLOSED', `${this.#directory} was closed`);
-    } while (file.size < bytes && !this.#taking);
+    } while (file.size < bytes && !this.#taking && !this.#isAwaited);
   }
 
   async #create(path: string): Promise<JournalHandle> {
@@ -250,7 +294,8 @@ export class JournalFiles {
 
   /**
    * Renames the oldest spare file to `name`, or takes the spare that already has that name. Missing files are skipped;
-   * a file that fails to open stays on the list of spares.
+   * a file that fails to open stays on the list of spares. A file that shares blocks with a copy is deleted, since overwriting it
+   * would take new space.
    */
   async #openSpare(name: string, path: string): Promise<JournalHandle | undefined> {
     while (this.#spares.size > 0) {
@@ -265,7 +310,10 @@ export class JournalFiles {
         throw this.#host.health.systemFailure('rename', from, error);
       }
       try {
-        return await this.#host.openFile(path);
+        const file = await this.#host.openFile(path);
+        if (!file.isShared) return file;
+        file.close();
+        await this.#host.unlink(path);
       } catch (error) {
         if ((error as { code?: unknown }).code === 'ENOENT') continue;
         this.#spares.add(name);

@@ -28,6 +28,8 @@ export interface JournalHost {
 /** An open journal file. The host closes those that are still open when the store closes. */
 export interface JournalHandle {
   readonly size: number;
+  /** Whether a copy of the file is known to share its blocks. */
+  readonly isShared: boolean;
   write(position: number, bytes: Uint8Array): Promise<void>;
   writeZeros(from: number, to: number): Promise<void>;
   /** Makes the file `bytes` long, with space reserved for all of it. */

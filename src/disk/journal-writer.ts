@@ -5,7 +5,6 @@
 import { VarveError } from '../errors/errors.js';
 import { inParallel, PARALLEL_FILES } from '../concurrency/in-parallel.js';
 import { DirectFlush, type DirectRun } from './direct-flush.js';
-import { isOutOfFiles } from './disk-errors.js';
 import type { JournalOptions, JournalStats, LogIdentity } from './disk.js';
 import {
   BLOCK_BYTES,
@@ -455,17 +454,14 @@ export class JournalWriter {
   async #makeRoom(): Promise<void> {
     const neededBytes = this.#filePosition + this.#group.paddedBytes + BLOCK_BYTES;
     if (neededBytes <= this.#file.bytes || this.#filePosition === BLOCK_BYTES) return;
-    try {
-      await this.#roll();
-    } catch (error) {
-      if (!isOutOfFiles(error)) throw error;
-      await this.#lengthenDurably(neededBytes);
-    }
+    // What was written becomes durable before the journal waits for space.
+    if (this.#durableLsn < this.#lsn) await this.#sync();
+    if ((await this.files.awaitRoom(this.#file, neededBytes)) === 'ready') await this.#roll();
+    else await this.#lengthenDurably(neededBytes);
   }
 
   /** The new length is synced before a group is written there, as `JournalReader.refuseShortened` requires. */
   async #lengthenDurably(bytes: number): Promise<void> {
-    await this.files.lengthen(this.#file, bytes);
     await this.#write(this.#file, bytes - BLOCK_BYTES, Buffer.alloc(BLOCK_BYTES));
     await this.#syncFile(this.#file);
     this.#file.bytes = bytes;
@@ -474,7 +470,7 @@ export class JournalWriter {
   async #roll(): Promise<void> {
     // Sync the old file first, so that a later file's header proves it complete.
     if (this.#durableLsn < this.#lsn) await this.#sync();
-    const next = await this.files.take(this.#file.number + 1, false);
+    const next = await this.files.take(this.#file.number + 1);
     this.#left = {
       file: this.#file,
       position: this.#filePosition,

@@ -33,6 +33,7 @@ import {
   freeSpace,
   hasBytes,
   isZeros,
+  lacksInodes,
   OPEN_FLAGS,
   type OpenFile,
   type OpenFlags,
@@ -241,7 +242,8 @@ class DirectoryDisk implements Disk {
   }
 
   async truncateFile(path: string, size: number, { syncLater = false } = {}): Promise<void> {
-    if (await this.#change(path, 'r+', syncLater, (file) => file.truncate(size))) return;
+    // A truncation within a block that a copy of the file shares takes a new block.
+    if (await this.#change(path, 'r+', syncLater, (file) => this.#lent(() => file.truncate(size), 0))) return;
     throw new VarveError('DISK_FAILED', `truncation of ${this.#locate(path)} failed: the file does not exist`);
   }
 
@@ -286,7 +288,7 @@ class DirectoryDisk implements Disk {
       try {
         await this.#files.unlink(target);
       } catch (error) {
-        if (!isMissing(error)) throw diskError(error, target);
+        if (!isMissing(error) && (error as NodeJS.ErrnoException).code !== 'EISDIR') throw diskError(error, target);
       }
     }
     await this.#syncDirectories(targets.map((target) => dirname(target)));
@@ -308,6 +310,10 @@ class DirectoryDisk implements Disk {
 
   async freeSpace(): Promise<FreeSpace> {
     return freeSpace(this.#locate(''));
+  }
+
+  lacksInodes(): boolean {
+    return lacksInodes(this.#root);
   }
 
   async allocateFile(path: string, bytes: number): Promise<void> {

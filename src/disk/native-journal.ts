@@ -15,7 +15,7 @@ import { NativeSegment } from './native-segment.js';
 
 const MODES: Readonly<Record<FlushMode, number>> = { sync: 0, async: 1, none: 2 };
 /** The `JournalSpace` values, in the order of the native enumeration. */
-const SPACES: readonly JournalSpace[] = ['enough', 'lacking', 'waiting', 'no-descriptor'];
+const SPACES: readonly JournalSpace[] = ['enough', 'lacking', 'waiting', 'no-descriptor', 'lengthened'];
 
 export class NativeJournal implements Journal {
   /** Whether the journal waits for disk space or descriptors; cleared by `stopWaiting`. */

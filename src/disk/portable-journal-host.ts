@@ -109,6 +109,8 @@ export class PortableJournalHost implements JournalHost {
       get size() {
         return size;
       },
+      // node:fs cannot tell.
+      isShared: false,
       write: (position, bytes) => this.#call(() => writeAll(file, bytes, position)),
       writeZeros: (from, to) => this.#call(() => lengthen(from, to)),
       allocate: (bytes) => this.#call(() => lengthen(size, bytes)),

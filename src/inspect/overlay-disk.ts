@@ -162,7 +162,12 @@ export class OverlayDisk implements Disk {
   reclaim(): void {}
 
   async freeSpace(): Promise<FreeSpace> {
-    return { freeBytes: Number.MAX_SAFE_INTEGER, totalBytes: Number.MAX_SAFE_INTEGER, blockBytes: PAGE_BYTES };
+    const bytes = Number.MAX_SAFE_INTEGER;
+    return { freeBytes: bytes, privilegedBytes: 0, totalBytes: bytes, blockBytes: PAGE_BYTES };
+  }
+
+  lacksInodes(): boolean {
+    return false;
   }
 
   async allocateFile(): Promise<void> {

@@ -30,6 +30,8 @@ export class DiskAlarm {
   /** Each shard's disk level, and the highest of them, as indexes into `LEVELS`. */
   #ranks: readonly number[] = [];
   #worst = 0;
+  /** What this node's disk lacks. Other nodes report only their level. */
+  #shortfall: string | undefined;
   #wasBlocked: boolean;
 
   constructor(node: Node, lifetime: Lifetime, onError: (error: Error) => void) {
@@ -73,7 +75,9 @@ export class DiskAlarm {
   async #measure(): Promise<void> {
     for (let last: DiskLevel = 'ample'; !this.#lifetime.isClosed; await this.#lifetime.wait(POLL_MS)) {
       // Errors are ignored here, since the node reports disk failures itself.
-      const level: DiskLevel = (await this.#node.keepHeadroom(QUEUE_TOPICS).catch(() => undefined))?.level ?? last;
+      const room = await this.#node.keepHeadroom(QUEUE_TOPICS).catch(() => undefined);
+      const level: DiskLevel = room?.level ?? last;
+      this.#shortfall = room?.shortfall;
       if (this.#lifetime.isClosed) return;
       this.#note(this.#node.options.nodeId, level);
       if (level !== 'ample' || last !== 'ample') this.#tell(level);
@@ -101,8 +105,9 @@ export class DiskAlarm {
     this.#worst = Math.max(0, ...this.#ranks);
     const nodes = [...this.#reports.keys()].sort((a, b) => a - b);
     const disks = nodes.length === 1 ? `the disk of node ${nodes[0]} is` : `the disks of nodes ${nodes.join(', ')} are`;
+    const here = this.#shortfall === undefined ? '' : ` (on node ${this.#node.options.nodeId}, ${this.#shortfall})`;
     this.diskReason =
-      this.#worst === 0 ? undefined : `${disks} nearly full: consume or purge queues, or free other space`;
+      this.#worst === 0 ? undefined : `${disks} nearly full: consume or purge queues, or free other space${here}`;
     this.#announce();
   }
 

@@ -15,6 +15,7 @@
  */
 import { crc32c } from '../disk/addon.js';
 import type { Disk } from '../disk/disk.js';
+import { isDirectoryInstead } from '../disk/disk-errors.js';
 import { invariant } from '../errors/errors.js';
 import { MAX_RELATIVE_OFFSET, OffsetIndex, type OffsetIndexLimits } from '../index/offset-index.js';
 import { TimeIndex } from '../index/time-index.js';
@@ -260,7 +261,18 @@ export class SegmentIndexes {
   }
 
   /** Writes index entries durably. Calls must not overlap. */
-  async write(disk: Disk, stem: string, { from, to, offsets, times, version }: IndexSave): Promise<void> {
+  async write(disk: Disk, stem: string, save: IndexSave): Promise<void> {
+    try {
+      await this.#writeFiles(disk, stem, save);
+    } catch (error) {
+      // A directory in a file's place is left alone. The file then reads as missing, and the indexes are rebuilt when they are needed.
+      if (!isDirectoryInstead(error)) throw error;
+    }
+    this.#saved = save.to;
+    this.#savedVersion = save.version;
+  }
+
+  async #writeFiles(disk: Disk, stem: string, { from, offsets, times }: IndexSave): Promise<void> {
     const files = [
       { path: `${stem}.index`, bytes: offsets, position: from[0][0] },
       { path: `${stem}.timeindex`, bytes: times, position: from[1][0] },
@@ -274,8 +286,6 @@ export class SegmentIndexes {
         if (bytes.length > 0) await disk.writeFile(path, position, bytes, { unreferenced: true });
       }
     }
-    this.#saved = to;
-    this.#savedVersion = version;
   }
 
   #plan(from: Saved, isAll: boolean): IndexSave {

@@ -10,14 +10,16 @@
  *      time, and synchronously where possible. What the call leaves over is allocated again at once.
  *   3. Whatever becomes free later refills the reserve first. Records are refused until the reserve has its full size again.
  *
+ * Only an allocation decides whether there is space. The free space that the file system reports is too low for root on ext4, and too high
+ * under a quota or without inodes, so it only sizes the slices.
+ *
  * If another program takes a slice between its release and the retried call, the store loses that slice. On copy-on-write file systems,
  * allocation reserves nothing.
  */
-import { isOutOfSpace, SHORTAGE_TEXT } from '../disk/disk-errors.js';
+import { isOutOfSpace, NO_INODES_TEXT, SHORTAGE_TEXT } from '../disk/disk-errors.js';
 import type { Journal, JournalSpace, Shortage } from '../disk/disk.js';
 import type { Timer } from '../system/environment.js';
 import { invariant, VarveError } from '../errors/errors.js';
-import { MAX_RUN_BYTES } from '../log/partition/batch-run.js';
 import type { LogSpace, SpaceClaim } from '../log/partition/log-host.js';
 import { Headroom } from './headroom.js';
 import { Placeholder } from './placeholder.js';
@@ -60,8 +62,9 @@ const SLACK_BYTES = 8 * 1024;
 /** Like `SLACK_BYTES`, for a stalled journal. It is larger and grows faster, since the journal gets only one attempt in each `review`. */
 const JOURNAL_SLACK_BYTES = 64 * 1024;
 const REVIEW_MS = 500;
-/** Enough free space for any append, since a segment allocates no more than this when space is short. */
-const PLENTY_BYTES = 2 * MAX_RUN_BYTES;
+const INODES_ADVICE = 'delete records, or other files on that disk (see df -i)';
+/** What must fit beside a refused append before its shortage counts as over: a new file, and the append's place in the journal. */
+const MARGIN_BYTES = MIB;
 
 /** The open store, as its allocator sees it. */
 export interface SpaceUser {
@@ -98,13 +101,14 @@ export class DiskSpace implements LogSpace {
   #journalSlices = 0;
   /** Whether the store waits for space when the disk is full. False while it opens or closes. */
   #waits = false;
+  #hasStarted = false;
   /** The resource whose lack has kept the reserve from growing back to its planned size. */
   #reserveLacks: Shortage = 'space';
   /**
-   * Undefined until an append finds the disk full. It is then 0 until the free space is measured, and afterwards the free bytes of the last
-   * measurement. The shortage ends when a measurement finds more.
+   * Undefined until an append finds the disk full. It then has the bytes that the append needed, and the free bytes of the last measurement.
+   * It refuses nothing: each append tries for itself.
    */
-  #lackedAt: number | undefined;
+  #lack: { readonly bytes: number; freeBytes: number | undefined } | undefined;
   /** A lack of file descriptors or address space. It counts as over after a whole interval without another. */
   #passing: { readonly shortage: Shortage; isRecent: boolean } | undefined;
   readonly #waiters: { readonly resolve: () => void; readonly reject: (error: Error) => void }[] = [];
@@ -134,12 +138,13 @@ export class DiskSpace implements LogSpace {
   async start(): Promise<void> {
     const reserve = this.#reserve;
     this.#waits = true;
+    this.#hasStarted = true;
     const { freeBytes } = await this.#runtime.disk.freeSpace();
     // On a nearly full disk, the reserve keeps what it has beyond its planned size, since opening the logs may need it.
     if (this.#bounds.isReserveGiven || freeBytes >= reserve.bytes) this.trim();
     await this.review();
-    // This syncs the file, and allocates the holes that a copied data directory may have in it.
-    if (reserve.bytes > 0) await reserve.growLater(reserve.bytes);
+    // This syncs the files. In a data directory that was copied, it also allocates their holes and unshares their blocks.
+    for (const file of [reserve, this.headroom.file]) if (file.bytes > 0) await file.growLater(file.bytes);
   }
 
   get wholeBytes(): number {
@@ -149,7 +154,7 @@ export class DiskSpace implements LogSpace {
   /** The resource that is lacking while appends are refused, or since an append has failed to get it; otherwise undefined. */
   get shortage(): Shortage | undefined {
     if (this.#reserve.bytes < this.#wholeBytes) return this.#reserveLacks;
-    if (this.#isJournalShort || this.#lackedAt !== undefined) return 'space';
+    if (this.#isJournalShort || this.#lack !== undefined) return 'space';
     return this.#journalSpace === 'no-descriptor' ? 'descriptors' : this.#passing?.shortage;
   }
 
@@ -159,28 +164,31 @@ export class DiskSpace implements LogSpace {
   }
 
   /**
-   * Whether appends must be refused because the journal lacks space for its next file. A default reserve holds the journal's space for
-   * every accepted append, so with it they are refused only once the journal has stalled. A reserve of a given `reserveBytes` may be too
-   * small for the file, so with that they are refused as soon as the preallocation of the file fails.
+   * Whether appends must be refused because the journal cannot make its next file. A default reserve holds the journal's bytes for every
+   * accepted append, so with it they are refused only once the journal has stalled, or has outgrown its file for lack of an inode. A reserve
+   * of a given `reserveBytes` may be too small for the file, so with that they are refused as soon as the preallocation of the file fails.
    */
   get #isJournalShort(): boolean {
-    return this.#journalSpace === 'waiting' || (this.#journalSpace === 'lacking' && this.#bounds.isReserveGiven);
+    const space = this.#journalSpace;
+    if (space === 'enough' || space === 'no-descriptor') return false;
+    if (space === 'waiting' || this.#bounds.isReserveGiven) return true;
+    return space === 'lengthened' && this.#runtime.disk.lacksInodes();
   }
 
   /** Allocates the journal's space for an append of this length. @returns the refusal, if that is not possible */
   admit(claim: SpaceClaim, bytes: number): VarveError | undefined {
     const isCovered = !this.isSpent && this.#cover(bytes);
-    if (claim === 'records' && this.headroom.isInUse) return this.#refusal('what is left is kept for emptying queues');
+    if (claim === 'records' && this.headroom.isInUse) return this.refusal('what is left is kept for emptying queues');
     if (isCovered) return undefined;
     // The reserve does not cover this append. Unless it is ordinary records, it is still accepted while some reserved space is left that
     // `STEPS` lets it take. A deletion is always accepted, since the journal's current file may still have room for it.
     if (claim === 'freeing' || (claim !== 'records' && this.#release(claim, bytes, bytes, 'count') > 0))
       return undefined;
     if (this.#reserve.bytes < this.#wholeBytes)
-      return this.#refusal(`the ${this.#wholeBytes} bytes of the reserve do not fit`, this.#reserveLacks);
+      return this.refusal(`the ${this.#wholeBytes} bytes of the reserve do not fit`, this.#reserveLacks);
     if (this.#isJournalShort) this.#user!.onLack();
-    else this.#noteLack();
-    return this.#refusal(`the journal would have no room for ${bytes} more bytes`);
+    else this.#noteLack(2 * bytes);
+    return this.refusal(`the journal would have no room for ${bytes} more bytes`);
   }
 
   #cover(bytes: number): boolean {
@@ -211,8 +219,8 @@ export class DiskSpace implements LogSpace {
           if (error instanceof VarveError && error.code === 'DISK_FAILED') throw this.#user!.fail(error);
           if (!isOutOfSpace(error)) throw error;
           if (this.#lendSlice(claim, slices, bytes, claim === 'freeing' ? 0 : bytes)) continue;
-          this.#noteLack();
-          throw error;
+          this.#noteLack(bytes);
+          throw this.#explained(error);
         }
       }
     } finally {
@@ -232,7 +240,7 @@ export class DiskSpace implements LogSpace {
           // The call is repeated synchronously if it can be, so that other programs have the least time to take the space that is freed
           // for it.
           if (callNow !== undefined) return await this.withSpace(this.fileClaim, callNow, bytes);
-          if (!this.#lendSlice(this.fileClaim, slices, bytes, 0)) throw error;
+          if (!this.#lendSlice(this.fileClaim, slices, bytes, 0)) throw this.#explained(error);
         }
       }
     } finally {
@@ -243,15 +251,31 @@ export class DiskSpace implements LogSpace {
     }
   }
 
+  /** ENOSPC does not say whether bytes or inodes are lacking. */
+  #explained(error: unknown): unknown {
+    if (!this.#runtime.disk.lacksInodes()) return error;
+    const message = `${this.#runtime.path}: a file cannot be created: ${NO_INODES_TEXT}. Nothing is lost; ${INODES_ADVICE}`;
+    return new VarveError('DISK_FULL', message, { cause: error });
+  }
+
   /** @param slices how many this call has had @param appendBytes what it adds to the journal @returns whether a retry may succeed */
   #lendSlice(claim: SpaceClaim | 'journal', slices: number, bytes: number, appendBytes: number): boolean {
     if (this.#isStopped) return false;
     const before = { count: 0, reserveBytes: this.#reserve.bytes, headroomBytes: this.headroom.file.bytes };
     const sliceBytes = bytes + SLACK_BYTES * 2 ** slices;
-    if (!this.#user?.releaseUnused() && this.#release(claim, sliceBytes, appendBytes) === 0) return false;
+    if (!this.#user?.releaseUnused() && this.#release(claim, sliceBytes, appendBytes) === 0 && !this.#freeInode())
+      return false;
     if (this.#loans.count === 0) this.#loans = before;
     if (slices === 0) this.#loans.count++;
     return true;
+  }
+
+  /** An opening replaces files one at a time, so one inode is enough for it. It gets that of the emptied reserve. */
+  #freeInode(): boolean {
+    const { disk } = this.#runtime;
+    if (this.#hasStarted || this.#reserve.bytes > 0 || !disk.lacksInodes()) return false;
+    disk.dropFile(RESERVE_FILE);
+    return !disk.lacksInodes();
   }
 
   /** Returns to the reserve and the headroom what was freed for calls and not used, once the last of those calls has ended. */
@@ -298,21 +322,13 @@ export class DiskSpace implements LogSpace {
     this.#journalSpace = space;
     this.#endLoan(this.#journalSlices);
     this.#journalSlices = 0;
-    if (space === 'lacking' || space === 'waiting') this.#user!.onLack();
+    if (space !== 'enough' && space !== 'no-descriptor') this.#user!.onLack();
     void this.review();
   }
 
   /** @returns whether the stalled journal has got a slice */
   #lendToJournal(freeBytes: number): boolean {
     const { journalFileBytes, journalGroupMaxBytes } = this.#bounds;
-    // If the free and the reserved space together are less than one journal file, the reserve is kept. Freeing it could not help the
-    // journal, and would only give the space to other programs.
-    if (freeBytes + this.#reserve.bytes + this.headroom.file.bytes < journalFileBytes.min) {
-      // Free the segments' preallocated space, since it may include space that an earlier attempt freed for the journal.
-      const hasFreed = this.#user!.releaseUnused();
-      if (hasFreed) this.#user!.journal.retry();
-      return hasFreed;
-    }
     const neededBytes = Math.min(this.#user!.journalBytes(1), journalFileBytes.min + journalGroupMaxBytes);
     const bytes = Math.max(0, neededBytes - freeBytes) + JOURNAL_SLACK_BYTES * 4 ** this.#journalSlices;
     if (!this.#lendSlice('journal', this.#journalSlices, bytes, 0)) return false;
@@ -335,10 +351,10 @@ export class DiskSpace implements LogSpace {
     this.#reserve.release(this.#reserve.bytes - (isIdle ? this.#wholeBytes : 4 * usedBytes));
   }
 
-  #noteLack(): void {
+  #noteLack(bytes: number): void {
     this.#user?.onLack();
-    if (this.#lackedAt !== undefined) return;
-    this.#lackedAt = 0;
+    if (this.#lack !== undefined) return;
+    this.#lack = { bytes, freeBytes: undefined };
     // The free space is measured now, so that a later deletion shows as a rise and ends the shortage.
     void this.review();
   }
@@ -364,17 +380,28 @@ export class DiskSpace implements LogSpace {
 
   #distribute(freeBytes: number): void {
     if (this.#isStopped) return;
-    if (this.#lackedAt !== undefined) {
-      // If plenty of space is free, the write failed for another cause, such as a quota or a lack of inodes. Appends may then try again.
-      const isOver = freeBytes >= PLENTY_BYTES || (this.#lackedAt > 0 && freeBytes > this.#lackedAt);
-      this.#lackedAt = isOver ? undefined : Math.max(1, freeBytes);
-      if (!isOver) this.#release('records', Number.POSITIVE_INFINITY, 0);
+    const lack = this.#lack;
+    if (lack !== undefined) {
+      // After a deletion, shorter appends may fit although the refused one does not.
+      const hasRisen = freeBytes > (lack.freeBytes ?? freeBytes);
+      lack.freeBytes = freeBytes;
+      if (!this.#runtime.disk.lacksInodes() && (hasRisen || this.#fits(lack.bytes + MARGIN_BYTES)))
+        this.#lack = undefined;
+      else this.#release('records', Number.POSITIVE_INFINITY, 0);
     }
     const isStuck = this.#journalSpace === 'waiting' && !this.#lendToJournal(freeBytes);
-    if (this.#loans.count === 0)
-      this.#reserveLacks = this.#reserve.regain(Math.min(this.#wholeBytes, this.#reserve.bytes + freeBytes)) ?? 'space';
+    if (this.#loans.count === 0) this.#reserveLacks = this.#reserve.regain(this.#wholeBytes) ?? 'space';
     const lacksDescriptors = this.#journalSpace === 'no-descriptor' || this.#passing?.shortage === 'descriptors';
     if (!this.#waits && (isStuck || lacksDescriptors)) this.#user!.giveUp(isStuck ? 'space' : 'descriptors');
+  }
+
+  /** Whether this many more bytes can be allocated now. */
+  #fits(bytes: number): boolean {
+    // Space that was freed for a call or for the journal is not free for this.
+    if (this.#loans.count > 0 || this.isSpent) return false;
+    if (this.#reserve.grow(this.#reserve.bytes + bytes) !== undefined) return false;
+    this.#reserve.release(bytes);
+    return true;
   }
 
   /** Reviews a shortage at intervals while it lasts, and then resolves those who wait for its end. */
@@ -418,9 +445,14 @@ export class DiskSpace implements LogSpace {
     await this.headroom.idle();
   }
 
-  #refusal(what: string, shortage: Shortage = 'space'): VarveError {
-    const { path } = this.#runtime;
+  /** The error for an append that is refused because of `what`. */
+  refusal(what: string, shortage: Shortage = 'space'): VarveError {
+    const { path, disk } = this.#runtime;
     if (shortage === 'descriptors') return outOfDescriptors(path);
+    if (disk.lacksInodes()) {
+      const advice = `Nothing was appended, and nothing is lost; ${INODES_ADVICE}, and appends resume`;
+      return new VarveError('DISK_FULL', `${path}: ${NO_INODES_TEXT}. ${advice}`);
+    }
     return new VarveError(
       'DISK_FULL',
       `${path}: ${SHORTAGE_TEXT.space}: ${what}. Nothing was appended, and nothing is lost; free some space (delete records, purge queues, or delete other files), and appends resume`,
@@ -428,7 +460,7 @@ export class DiskSpace implements LogSpace {
   }
 }
 
-export function outOfDescriptors(path: string): VarveError {
+function outOfDescriptors(path: string): VarveError {
   return new VarveError(
     'DISK_FULL',
     `${path}: ${SHORTAGE_TEXT.descriptors}. Nothing was appended, and nothing is lost; close some connections or raise the limit (ulimit -n), and appends resume`,

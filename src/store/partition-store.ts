@@ -23,7 +23,7 @@ import { Checkpointer } from './checkpointer.js';
 import { CommitQueue } from '../log/partition/commit-queue.js';
 import { Compactor } from './compactor.js';
 import { JOURNAL_DIRECTORY, writeCleanMark } from './recovery/data-directory.js';
-import { DiskSpace, outOfDescriptors } from './disk-space.js';
+import { DiskSpace } from './disk-space.js';
 import { type ErasureParts, eraseBefore } from './erasure.js';
 import type { Log, OwnLog } from '../log/log.js';
 import { checkAccepting, type LogHost, type SpaceClaim } from '../log/partition/log-host.js';
@@ -40,13 +40,13 @@ import { SideFiles } from './side-files.js';
 import { journalLimit, type SpaceBounds, SpacePlan, spaceBoundsOf } from './space-plan.js';
 import { type OpenedDirectory, openDirectory, type ResolvedRuntime, type StoreRuntime } from './store-opening.js';
 import { SerialQueue } from '../concurrency/serial-queue.js';
-import { isDiskFull, SHORTAGE_TEXT } from '../disk/disk-errors.js';
+import { isDiskFull, NO_INODES_TEXT, SHORTAGE_TEXT } from '../disk/disk-errors.js';
 import type { CompactionStats } from '../log/compaction-report.js';
 
 /** How long appends wait for a checkpoint that frees space, before they are refused. */
 const OWN_SPACE_MS = 500;
 /**
- * Without free file descriptors no checkpoint can finish, so the journal only grows, and at `journalMaxBytes` even elections would wait. To
+ * Without descriptors or inodes no checkpoint may finish, so the journal only grows, and at `journalMaxBytes` even elections would wait. To
  * prevent that, records and deletions are each refused once the journal has reached their share of `journalMaxBytes`.
  */
 const LENGTHENED_SHARE = { records: 1 / 2, deletions: 3 / 4 };
@@ -77,6 +77,8 @@ export interface StoreStats {
   readonly full: boolean;
   /** While `full`: the resource that is lacking. */
   readonly shortage?: Shortage | undefined;
+  /** Present if the space that is lacking is inodes. @internal */
+  readonly lacksInodes?: true;
 }
 
 export type { LogName, OpenLogOptions } from './log-registry.js';
@@ -131,7 +133,7 @@ export class Store {
   /** The plan's `checkpointAtBytes` when `#watchJournal` last ran. */
   #watchedPlanBytes = 0;
   /**
-   * While no descriptor is left for the journal's next file, the current one is lengthened. Records are refused once `journalledBytes`
+   * While the journal's next file cannot be made, the current one is lengthened. Records are refused once `journalledBytes`
    * reach this value: their value when the shortage began, plus the maximum size of a journal file.
    */
   #lengthenToBytes = Infinity;
@@ -189,7 +191,10 @@ export class Store {
       onSpace: (journalSpace) => {
         space.journalSpace = journalSpace;
         if (journalSpace === 'enough') this.#lengthenToBytes = Infinity;
-        else if (journalSpace === 'no-descriptor' && this.#lengthenToBytes === Infinity)
+        else if (
+          (journalSpace === 'no-descriptor' || journalSpace === 'lengthened') &&
+          this.#lengthenToBytes === Infinity
+        )
           this.#lengthenToBytes = this.#queue.journalledBytes + bounds.journalFileBytes.max;
       },
     });
@@ -283,7 +288,7 @@ export class Store {
   async #start(mark: () => Promise<void>): Promise<void> {
     try {
       await new Promise<void>((resolve, reject) => {
-        this.#giveUp = (shortage) => reject(noSpaceToStart(this.#runtime.path, this.#plan.journalFileBytes, shortage));
+        this.#giveUp = (shortage) => reject(noSpaceToStart(this.#runtime, this.#plan.journalFileBytes, shortage));
         this.#journal.started.then(resolve, reject);
       });
       this.#giveUp = undefined;
@@ -379,6 +384,7 @@ export class Store {
       compaction: this.#compactor.stats(),
       full: shortage !== undefined,
       shortage,
+      ...(shortage === 'space' && this.#runtime.disk.lacksInodes() && { lacksInodes: true }),
     };
   }
 
@@ -415,9 +421,18 @@ export class Store {
     for (const topic of topics) headroom.topics.add(topic);
     const room = await headroom.check(() => {
       let logBytes = 0;
-      for (const log of this.#registry.logs.values()) if (headroom.topics.has(log.topic)) logBytes += log.sizeBytes;
+      let storeBytes = 0;
+      for (const { topic, sizeBytes } of this.#registry.logs.values()) {
+        storeBytes += sizeBytes;
+        if (headroom.topics.has(topic)) logBytes += sizeBytes;
+      }
       const lacksSpace = space.shortage === 'space';
-      const sizes = { journalFileBytes: this.#plan.journalFileBytes, reserveBytes: space.wholeBytes, logBytes };
+      const sizes = {
+        journalFileBytes: this.#plan.journalFileBytes,
+        reserveBytes: space.wholeBytes,
+        logBytes,
+        storeBytes,
+      };
       return { ...sizes, storesOnDisk: this.storesOnDisk, lacksSpace, lacksReserve: lacksSpace && space.isSpent };
     });
     const { journalFileBytes } = this.#plan;
@@ -683,7 +698,7 @@ export class Store {
     };
   }
 
-  /** Whether an append may lengthen a journal that has no descriptor for its next file. */
+  /** Whether an append may lengthen a journal that cannot make its next file. */
   #mayLengthen(claim: SpaceClaim, mayDelete: boolean): boolean {
     const share = this.#checkpointer.uncoveredBytes / this.#journalMaxBytes;
     if (mayDelete && claim !== 'records') return share < LENGTHENED_SHARE.deletions;
@@ -692,7 +707,7 @@ export class Store {
 
   #admit(claim: SpaceClaim, bytes: number, mayDelete: boolean): VarveError | undefined {
     if (this.#lengthenToBytes < Infinity && !this.#mayLengthen(claim, mayDelete))
-      return outOfDescriptors(this.#runtime.path);
+      return this.#space.refusal('the journal cannot make its next file', this.#space.shortage);
     try {
       return this.#space.admit(claim, bytes);
     } catch (error) {
@@ -775,11 +790,18 @@ export class Store {
   }
 }
 
-function noSpaceToStart(path: string, journalFileBytes: number, shortage: Shortage): VarveError {
+function noSpaceToStart({ path, disk }: ResolvedRuntime, journalFileBytes: number, shortage: Shortage): VarveError {
   if (shortage === 'descriptors') {
     return new VarveError(
       'DISK_FULL',
       `${path}: ${SHORTAGE_TEXT.descriptors}. Nothing is lost; raise the limit (ulimit -n), then open it again`,
+    );
+  }
+  if (disk.lacksInodes()) {
+    const advice = 'Nothing is lost; delete some files on that disk, then open it again';
+    return new VarveError(
+      'DISK_FULL',
+      `${path}: the journal's first file cannot be created: ${NO_INODES_TEXT}. ${advice}`,
     );
   }
   return new VarveError(

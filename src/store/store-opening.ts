@@ -10,6 +10,7 @@
  */
 import { crashPoint } from '../diagnostics/crash-points.js';
 import type { Disk } from '../disk/disk.js';
+import { isDiskFull } from '../disk/disk-errors.js';
 import type { Environment } from '../system/environment.js';
 import { VarveError } from '../errors/errors.js';
 import { CHECKPOINT_FILE, type Checkpoint, encodeCheckpoint, Format } from '../journal/checkpoint.js';
@@ -18,6 +19,7 @@ import {
   checkMeta,
   checkOwner,
   type DirectoryMeta,
+  META_FILE,
   neverFormatted,
   readCleanMark,
   readMeta,
@@ -136,6 +138,7 @@ async function checkFits(disk: Disk, path: string, bounds: SpaceBounds, isNew: b
   const needed = 2 * journalFileBytes + reserveBytes + FIRST_CHUNK_BYTES;
   const { freeBytes, totalBytes } = await disk.freeSpace();
   if (needed <= (isNew ? freeBytes : totalBytes)) return;
+  if (needed <= totalBytes && canAllocate(disk, needed)) return;
   const sum = `two files of journalFileBytes (${journalFileBytes}), reserveBytes (${reserveBytes}) and a segment's first ${FIRST_CHUNK_BYTES} bytes need ${needed} bytes`;
   if (needed > totalBytes) {
     throw new VarveError(
@@ -147,4 +150,18 @@ async function checkFits(disk: Disk, path: string, bounds: SpaceBounds, isNew: b
     'DISK_FULL',
     `${path}: ${sum}, but the file system has ${freeBytes} bytes free: free some space, or reduce journalFileBytes or reserveBytes`,
   );
+}
+
+/** Root may get more than the file system reports as free. The file has a name that an interrupted format may leave behind. */
+function canAllocate(disk: Disk, bytes: number): boolean {
+  const path = `${META_FILE}.tmp`;
+  try {
+    disk.allocateFileSync(path, bytes);
+    return true;
+  } catch (error) {
+    if (!isDiskFull(error)) throw error;
+    return false;
+  } finally {
+    disk.dropFile(path);
+  }
 }

@@ -100,6 +100,7 @@ export class TableMachine extends TableState {
   #heardAt = new Map<number, number>();
   #duties: Timer | undefined;
   #disk: DiskLevel = 'ample';
+  #shortfall: string | undefined;
   #diskCheckedAt = -Infinity;
   #diskLowAt = -Infinity;
   /** Resolves when the history has been shortened, and the disk has free space again or the wait for that has timed out. */
@@ -469,8 +470,9 @@ export class TableMachine extends TableState {
     const now = this.#host.environment.monotonic();
     if (now - this.#diskCheckedAt < DISK_CHECK_MS) return;
     this.#diskCheckedAt = now;
-    const note = ({ level }: DiskRoom): void => {
+    const note = ({ level, shortfall }: DiskRoom): void => {
       this.#disk = level;
+      this.#shortfall = shortfall;
       if (level !== 'ample') this.#diskLowAt = now;
       this.pins.isDiskLow = level !== 'ample';
       this.#reclaimer.disk = level;
@@ -545,7 +547,10 @@ export class TableMachine extends TableState {
     // A retry of a request that was already applied is let through, since DISK_FULL would wrongly say that nothing was written.
     if (this.#running.sessions.rows.some((row) => row.id === id && row.next > sequence)) return;
     const advice = 'Nothing was written; delete keys, or free some space';
-    throw new VarveError('DISK_FULL', `table "${this.#host.name}": the disk is nearly full. ${advice}`);
+    throw new VarveError(
+      'DISK_FULL',
+      `table "${this.#host.name}": the disk is nearly full: ${this.#shortfall}. ${advice}`,
+    );
   }
 
   #endIdleSessions(): void {

@@ -52,12 +52,17 @@ function whyNoXfs(): string | undefined {
 }
 
 /** Mounts an image at `<parent>/mounted`. @returns the reason if that fails */
-async function mountImage(parent: string, type: 'ext4' | 'xfs', bytes: number): Promise<string | undefined> {
+async function mountImage(
+  parent: string,
+  type: 'ext4' | 'xfs',
+  bytes: number,
+  rootPercent = 0,
+): Promise<string | undefined> {
   const image = join(parent, 'image');
   await mkdir(join(parent, 'mounted'));
   await writeFile(image, '');
   await truncate(image, bytes);
-  const made = spawnSync(`mkfs.${type}`, ['-q', ...(type === 'ext4' ? ['-F', '-m', '0'] : []), image]);
+  const made = spawnSync(`mkfs.${type}`, ['-q', ...(type === 'ext4' ? ['-F', '-m', `${rootPercent}`] : []), image]);
   if (made.status !== 0) return 'there is no mkfs.ext4 (Debian: e2fsprogs)';
   const mounted = spawnSync('mount', ['-o', 'loop', image, join(parent, 'mounted')]);
   return mounted.status === 0 ? undefined : 'mounting a loop device is not permitted here';
@@ -67,8 +72,8 @@ async function mountImage(parent: string, type: 'ext4' | 'xfs', bytes: number): 
  * Mounts an ext4 of this size until the test ends. Its image is kept in memory if possible, since each sync on a loop
  * device would wait for everything that other tests have written to the same disk.
  */
-export function smallExt4(bytes: number): Promise<string> {
-  return smallImage('ext4', bytes);
+export function smallExt4(bytes: number, rootPercent = 0): Promise<string> {
+  return smallImage('ext4', bytes, rootPercent);
 }
 
 /** Like `smallExt4`. An XFS has at least 300 MiB, so a file takes all but `bytes` of it. */
@@ -79,13 +84,13 @@ export async function smallXfs(bytes: number): Promise<string> {
   return root;
 }
 
-async function smallImage(type: 'ext4' | 'xfs', bytes: number): Promise<string> {
+async function smallImage(type: 'ext4' | 'xfs', bytes: number, rootPercent = 0): Promise<string> {
   const parent = fastDirectory();
   onTestFinished(async () => {
     spawnSync('umount', ['--lazy', join(parent, 'mounted')]);
     await rm(parent, { recursive: true });
   });
-  expect(await mountImage(parent, type, bytes)).toBe(undefined);
+  expect(await mountImage(parent, type, bytes, rootPercent)).toBe(undefined);
   return join(parent, 'mounted');
 }
 

@@ -209,7 +209,8 @@ export class TwinDisk implements Disk {
 
   async truncateFile(path: string, size: number, { syncLater = false } = {}): Promise<void> {
     const target = this.#locate(path);
-    const truncate = (file: TwinFile): Promise<void> => this.#call('truncate', target, 0, () => file.truncate(size));
+    const truncate = (file: TwinFile): Promise<void> =>
+      this.#call('truncate', target, 0, () => this.#fileSystem.truncate(file, size));
     if (await this.#change(target, false, syncLater, truncate)) return;
     throw new VarveError(
       'DISK_FAILED',
@@ -261,7 +262,7 @@ export class TwinDisk implements Disk {
       try {
         await this.#call('unlink', target, 0, () => this.#fileSystem.unlink(target));
       } catch (error) {
-        if (!isMissing(error)) throw this.#error(error, target);
+        if (!isMissing(error) && (error as TwinSystemError).code !== 'EISDIR') throw this.#error(error, target);
       }
     }
     await this.#syncDirectories(targets.map(parentOf));
@@ -286,12 +287,16 @@ export class TwinDisk implements Disk {
     return this.#call('read', '', 0, () => this.#fileSystem.freeSpace());
   }
 
+  lacksInodes(): boolean {
+    return this.#fileSystem.lacksInodes;
+  }
+
   async allocateFile(path: string, bytes: number): Promise<void> {
     const target = this.#locate(path);
-    const { file } = await this.#call('open', target, 0, () => {
+    const file = await this.#call('open', target, 0, () => {
       const found = this.#fileSystem.find(target, 'open') as TwinFile | undefined;
-      return { file: found ?? this.#fileSystem.createFile(target) };
-    });
+      return found ?? this.#fileSystem.createFile(target);
+    }).catch((error: unknown) => Promise.reject(this.#process.health.systemFailure('open', target, error)));
     try {
       await this.#call('allocate', target, bytes, () => {
         this.#fileSystem.takeRange(file, file.size, bytes);
@@ -375,10 +380,10 @@ export class TwinDisk implements Disk {
     if (file.size > size && !keepTail) {
       try {
         this.#process.callNow('truncate', target, 0);
+        this.#fileSystem.truncate(file, size);
       } catch (error) {
         throw this.#process.health.systemFailure('truncation', target, error);
       }
-      file.truncate(size);
     }
     return this.#segment(path, file, reserveBytes, size, true);
   }
@@ -425,7 +430,9 @@ export class TwinDisk implements Disk {
       this.#process.callNow(operation, path, bytes);
       return effect();
     };
-    return operation === 'create' || operation === 'rename' ? this.#lent(call, 0, callNow) : call();
+    return operation === 'create' || operation === 'rename' || operation === 'truncate'
+      ? this.#lent(call, 0, callNow)
+      : call();
   }
 
   #lent<T>(call: () => Promise<T>, bytes: number, callNow: () => T): Promise<T> {
@@ -435,7 +442,7 @@ export class TwinDisk implements Disk {
   #write(path: string, file: TwinFile, position: number, bytes: Uint8Array): Promise<void> {
     const writeNow = (): void => {
       this.#process.callNow('write', path, bytes.length);
-      this.#fileSystem.takeSpace(position + bytes.length - file.size, 'write');
+      this.#fileSystem.takeWrite(file, position, position + bytes.length);
       file.write(position, bytes);
     };
     return this.#lent(() => twinWrite(this.#process, path, file, position, bytes), bytes.length, writeNow);

@@ -95,6 +95,11 @@ export class TwinFileSystem {
   totalBytes = 2 ** 40;
   /** Bytes used by files outside of the data directory. */
   foreignBytes = 0;
+  /** How many files and directories the data directory can hold, since other programs have the remaining inodes. */
+  maxInodes = Number.POSITIVE_INFINITY;
+  /** The last free bytes, which ext4 reports as unavailable and gives only to root. */
+  rootBytes = 0;
+  isRoot = false;
   /** The share of its bytes that a write stores before an injected error. */
   failedWriteShare = 0;
   /** The data directories of other nodes on the same disk, which take from the same free space. */
@@ -227,10 +232,14 @@ export class TwinFileSystem {
     left.type = this.type;
     left.totalBytes = this.totalBytes;
     left.foreignBytes = this.foreignBytes;
+    // Inodes that a power cut brings back are taken from other programs, like the bytes below.
+    left.maxInodes = Math.max(this.maxInodes, left.usedInodes);
+    left.rootBytes = this.rootBytes;
+    left.isRoot = this.isRoot;
     if (this.foreignBytes > 0) {
       // A power cut that undoes a deletion brings its bytes back. Other programs' later writes into that space are undone too, or the disk
       // would hold more than its size.
-      const overdraftBytes = usedBytes(left.#root) - usedBytes(this.#root) - this.freeSpace().freeBytes;
+      const overdraftBytes = usedBytes(left.#root) - usedBytes(this.#root) - this.allocatableBytes;
       left.foreignBytes = Math.max(1, this.foreignBytes - Math.max(0, overdraftBytes));
     }
     left.neighbours = this.neighbours;
@@ -266,14 +275,55 @@ export class TwinFileSystem {
 
   freeSpace(): FreeSpace {
     const used = [this, ...this.neighbours()].reduce((sum, each) => sum + usedBytes(each.#root), 0);
-    const freeBytes = Math.max(0, this.totalBytes - used - this.foreignBytes);
-    return { freeBytes, totalBytes: this.totalBytes, blockBytes: PAGE_BYTES };
+    const unusedBytes = Math.max(0, this.totalBytes - used - this.foreignBytes);
+    const privilegedBytes = Math.min(unusedBytes, this.rootBytes);
+    return {
+      freeBytes: unusedBytes - privilegedBytes,
+      privilegedBytes,
+      totalBytes: this.totalBytes,
+      blockBytes: PAGE_BYTES,
+    };
+  }
+
+  /** What the process can really have. */
+  get allocatableBytes(): number {
+    const { freeBytes, privilegedBytes } = this.freeSpace();
+    return freeBytes + (this.isRoot ? privilegedBytes : 0);
+  }
+
+  get usedInodes(): number {
+    return usedInodes(this.#root);
+  }
+
+  get lacksInodes(): boolean {
+    return this.maxInodes < Number.POSITIVE_INFINITY && this.usedInodes >= this.maxInodes;
+  }
+
+  /** Copies the data directory as `cp -a` does on XFS: the copy shares the blocks of every file that was written, not only allocated. */
+  copyWithSharedBlocks(): void {
+    const before = usedBytes(this.#root);
+    for (const [path, size] of this.sizes()) {
+      const file = size > 0 ? this.file(path, 'open') : undefined;
+      if (file?.hasBytes(0, size) || path.endsWith('.wal')) file?.share();
+    }
+    this.foreignBytes += before - usedBytes(this.#root);
+  }
+
+  /** Throws ENOSPC unless [from, to) of the file can be written. */
+  takeWrite(file: TwinFile, from: number, to: number): void {
+    this.takeSpace(Math.max(0, to - file.size) + file.sharedBytes(from, to), 'write');
+  }
+
+  /** Truncates a file. That zeroes the rest of its last block, which takes space if the block is shared. */
+  truncate(file: TwinFile, size: number): void {
+    if (size < file.size && size % PAGE_BYTES > 0) this.takeSpace(file.sharedBytes(size, size + 1), 'ftruncate');
+    file.truncate(size);
   }
 
   /** Throws ENOSPC unless `bytes` more fit. */
   takeSpace(bytes: number, syscall: string): void {
     if (bytes <= 0 || this.foreignBytes === 0) return;
-    if (bytes > this.freeSpace().freeBytes) throw new TwinSystemError('ENOSPC', syscall);
+    if (bytes > this.allocatableBytes) throw new TwinSystemError('ENOSPC', syscall);
   }
 
   /** Throws ENOSPC unless fallocate would succeed. XFS wants free space for the whole range, even for blocks that the file has. */
@@ -295,6 +345,7 @@ export class TwinFileSystem {
   #add<T extends TwinNode>(path: string, node: T, syscall: string): T {
     const place = this.#place(path, syscall);
     if (place.directory.entries.has(place.name)) throw new TwinSystemError('EEXIST', syscall);
+    if (syscall !== 'link' && this.lacksInodes) throw new TwinSystemError('ENOSPC', syscall);
     if (this.type === 'xfs' && syscall !== 'link') this.takeSpace(XFS_CREATION_BYTES, syscall);
     this.#change([{ ...place, node }]);
     return node;
@@ -317,8 +368,17 @@ export class TwinFileSystem {
 function usedBytes(directory: TwinDirectory): number {
   let used = 0;
   for (const node of new Set(directory.entries.values())) {
-    used += node instanceof TwinFile ? Math.ceil(node.heldBytes / PAGE_BYTES) * PAGE_BYTES : usedBytes(node);
+    used +=
+      node instanceof TwinFile
+        ? Math.ceil(node.heldBytes / PAGE_BYTES) * PAGE_BYTES - node.sharedBytes()
+        : usedBytes(node);
   }
+  return used;
+}
+
+function usedInodes(directory: TwinDirectory): number {
+  let used = 0;
+  for (const node of new Set(directory.entries.values())) used += node instanceof TwinFile ? 1 : 1 + usedInodes(node);
   return used;
 }
 

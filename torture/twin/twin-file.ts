@@ -68,6 +68,8 @@ export class TwinFile {
   #sizes: Size[] = [{ sequence: 0, size: 0 }];
   /** Whether a failed sync has left any write non-durable. */
   #hasLost = false;
+  /** The pages whose blocks a copy of the file has too. They count as the copy's, so overwriting one takes space and cutting it frees none. */
+  #sharedPages: Set<number> | undefined;
 
   static durable(content: Uint8Array): TwinFile {
     const file = new TwinFile();
@@ -86,6 +88,23 @@ export class TwinFile {
   /** Disk space in use. */
   get heldBytes(): number {
     return this.#size - this.#released;
+  }
+
+  /** The bytes of the shared pages that [from, to) touches. */
+  sharedBytes(from = 0, to = Number.POSITIVE_INFINITY): number {
+    let bytes = 0;
+    for (const page of this.#sharedPages ?? [])
+      if (page * PAGE_BYTES < to && (page + 1) * PAGE_BYTES > from) bytes += PAGE_BYTES;
+    return bytes;
+  }
+
+  share(): void {
+    this.#sharedPages = new Set(Array.from({ length: Math.ceil(this.heldBytes / PAGE_BYTES) }, (_, page) => page));
+  }
+
+  unshare(from: number, to: number): void {
+    if (this.#sharedPages === undefined) return;
+    for (let page = Math.floor(from / PAGE_BYTES); page * PAGE_BYTES < to; page++) this.#sharedPages.delete(page);
   }
 
   /** Frees the never-written space from `from` on. Size and content are unchanged. */
@@ -205,7 +224,9 @@ export class TwinFile {
         undo(content, at, at + SECTOR_BYTES, writes, kept);
       }
     }
-    return TwinFile.durable(content);
+    const left = TwinFile.durable(content);
+    left.#sharedPages = this.#sharedPages && new Set([...this.#sharedPages].filter((page) => page * PAGE_BYTES < size));
+    return left;
   }
 
   /** Silent corruption: changes the durable bytes. */
@@ -234,6 +255,7 @@ export class TwinFile {
   }
 
   #note(from: number, to: number, isCut = false): void {
+    this.unshare(from, to);
     const known = Math.min(to, this.#zeroFrom);
     const before = from < known ? this.bytes.slice(from, known) : undefined;
     this.#writes.push({ sequence: ++this.#sequence, from, to, before, isCut, lost: false });

@@ -40,6 +40,9 @@ function handle(process: TwinProcess, path: string, file: TwinFile): JournalHand
     get size() {
       return file.size;
     },
+    get isShared() {
+      return file.sharedBytes() > 0;
+    },
     write: (position, bytes) => twinWrite(process, path, file, position, bytes),
     writeZeros: (from, to) => twinWrite(process, path, file, from, to - from),
     allocate: (bytes) =>

@@ -251,7 +251,11 @@ export class TwinSegment implements SegmentFile {
 
   #take(to: number): void {
     this.#process.callNow('allocate', this.path, to - this.#allocated);
-    this.#process.fileSystem.takeRange(this.file, this.#allocated, to);
+    const { fileSystem } = this.#process;
+    // The blocks that appends will overwrite are unshared first.
+    fileSystem.takeSpace(this.file.sharedBytes(this.#allocated), 'fallocate');
+    this.file.unshare(this.#allocated, this.file.size + 1);
+    fileSystem.takeRange(this.file, this.#allocated, to);
   }
 
   #refuseClosedDisk(): void {

@@ -30,9 +30,10 @@ export function twinWrite(
   const written = process.call('write', path, length, () => {
     hasBegun = true;
     try {
-      fileSystem.takeSpace(position + length - file.size, 'write');
+      fileSystem.takeWrite(file, position, position + length);
     } catch (error) {
-      store(Math.max(0, pageOf(file.size + fileSystem.freeSpace().freeBytes) - position));
+      if (file.sharedBytes(position, position + length) === 0)
+        store(Math.max(0, pageOf(file.size + fileSystem.allocatableBytes) - position));
       throw error;
     }
     store(length);

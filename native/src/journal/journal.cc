@@ -522,15 +522,19 @@ bool Journal::sync_is_due(bool group_asks) const {
 std::optional<Failure> Journal::make_room() {
   const uint64_t needed = file_position_ + group_.padded_bytes() + kJournalBlockBytes;
   if (needed <= file_.bytes || file_position_ == kJournalBlockBytes) return std::nullopt;
-  const auto failure = roll();
-  return failure && is_out_of_files(*failure) ? lengthen_durably(needed) : failure;
+  // What was written becomes durable before the journal waits for space.
+  if (durable_lsn_ < lsn_) {
+    if (auto failure = sync()) return failure;
+  }
+  bool is_lengthened = false;
+  if (auto failure = files_.await_room(file_, needed, is_lengthened)) return failure;
+  return is_lengthened ? lengthen_durably(needed) : roll();
 }
 
-// Lengthens the current journal file, and syncs the new length before a group is written there. Otherwise a crash could leave the file
+// Lengthens the current journal file into its allocation, and syncs that before a group is written there. Otherwise a crash could leave the file
 // ending in or right after a group, which recovery takes for a file that was cut short and has lost data.
 std::optional<Failure> Journal::lengthen_durably(uint64_t bytes) {
   VARVE_ASSERT(bytes > file_.bytes && durable_lsn_ == lsn_);
-  if (auto failure = files_.lengthen(file_, bytes)) return failure;
   uint8_t* const last_block = block_.reserve(kJournalBlockBytes);
   std::fill_n(last_block, kJournalBlockBytes, uint8_t{0});
   if (const int error = write_blocks(file_.file, last_block, kJournalBlockBytes, bytes - kJournalBlockBytes); error != 0) {
@@ -548,7 +552,7 @@ std::optional<Failure> Journal::roll() {
     if (auto failure = sync()) return failure;
   }
   JournalFile next;
-  if (auto failure = files_.take(file_.number + 1, next, false)) return failure;
+  if (auto failure = files_.take(file_.number + 1, next)) return failure;
   JournalFileEnd end;
   end.lsn = lsn_;
   end.file_number = file_.number;

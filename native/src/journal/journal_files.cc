@@ -36,14 +36,14 @@ constexpr uint64_t kKeptExcessBytes = uint64_t{8} << 20;
 // A result that is no error: the zero-filling of a file has stopped early, and the file is usable. No errno value is negative.
 constexpr int kLongEnough = -1;
 
+bool is_out_of_files(const Failure& failure) { return failure.error_number == EMFILE || failure.error_number == ENFILE; }
+
 bool is_regular(const std::string& path) {
   struct stat found {};
   return ::lstat(path.c_str(), &found) == 0 && S_ISREG(found.st_mode);
 }
 
 }  // namespace
-
-bool is_out_of_files(const Failure& failure) { return failure.error_number == EMFILE || failure.error_number == ENFILE; }
 
 JournalFiles::JournalFiles(std::string directory, uint64_t file_bytes, const std::vector<std::string>& spares,
                            Background& background, std::shared_ptr<Health> health, std::function<void()> changed,
@@ -73,15 +73,12 @@ void JournalFiles::request(uint64_t number) {
   background_.post([this, number] { prepare(number); });
 }
 
-std::optional<Failure> JournalFiles::take(uint64_t number, JournalFile& out, bool awaits_descriptor) {
+std::optional<Failure> JournalFiles::take(uint64_t number, JournalFile& out) {
   for (;;) {
     request(number);
     if (set_taking(true)) on_change_();
     std::unique_lock lock(mutex_);
-    const auto gives_up = [&] { return !awaits_descriptor && lacks_space_ && is_out_of_files(failure_); };
-    changed_.wait(lock, [&] {
-      return state_ != State::preparing || gives_up() || (stop_waiting_ && background_.stopping());
-    });
+    changed_.wait(lock, [&] { return state_ != State::preparing || (stop_waiting_ && background_.stopping()); });
     taking_ = false;
     urgent_.store(false, std::memory_order_relaxed);
     if (state_ == State::ready && number_ == number) {
@@ -89,9 +86,48 @@ std::optional<Failure> JournalFiles::take(uint64_t number, JournalFile& out, boo
       state_ = State::idle;
       return std::nullopt;
     }
-    if (state_ == State::failed || gives_up()) return failure_;
+    if (state_ == State::failed) return failure_;
     if (state_ == State::preparing) return Failure{FailureCode::closed, directory_ + " was closed"};
   }
+}
+
+std::optional<Failure> JournalFiles::await_room(const JournalFile& current, uint64_t bytes, bool& is_lengthened) {
+  request(current.number + 1);
+  urgent_.store(true, std::memory_order_relaxed);
+  std::optional<Failure> failure;
+  std::unique_lock lock(mutex_);
+  const auto is_closed = [&] { return stop_waiting_ && background_.stopping(); };
+  // An earlier failure may be outdated, so a new attempt is made first.
+  may_retry_ = may_retry_ || lacks_space_;
+  changed_.notify_all();
+  for (uint64_t seen = failed_attempts_; !failure && !is_lengthened;) {
+    changed_.wait(lock, [&] { return state_ != State::preparing || (lacks_space_ && failed_attempts_ > seen) || is_closed(); });
+    if (state_ == State::ready) break;
+    if (!lacks_space_ || is_closed()) {
+      failure = state_ == State::failed ? failure_ : Failure{FailureCode::closed, directory_ + " was closed"};
+      break;
+    }
+    seen = failed_attempts_;
+    const bool is_last = state_ == State::failed;
+    lock.unlock();
+    const int error = allocate_blocks(current.file, current.bytes, bytes);
+    const bool is_full = error == ENOSPC || error == EDQUOT;
+    // A failed call may keep blocks beyond the end of the file, which the next file needs.
+    if (is_full) (void)truncate_file(current.file, current.bytes);
+    is_lengthened = error == 0;
+    if (error != 0 && (!is_full || is_last)) failure = system_failure("fallocate", current.path, error);
+    lock.lock();
+    if (!is_full || std::exchange(lengthening_, true)) continue;
+    lock.unlock();
+    on_change_();
+    lock.lock();
+  }
+  const bool tell = std::exchange(lengthening_, false) || (is_lengthened && !has_lengthened_);
+  has_lengthened_ = is_lengthened && lacks_space_;
+  urgent_.store(false, std::memory_order_relaxed);
+  lock.unlock();
+  if (tell) on_change_();
+  return failure;
 }
 
 std::optional<Failure> JournalFiles::lengthen(const JournalFile& file, uint64_t bytes) {
@@ -167,7 +203,8 @@ JournalSpace JournalFiles::space() const {
   if (lengthening_) return JournalSpace::waiting;
   if (!lacks_space_) return JournalSpace::enough;
   if (is_out_of_files(failure_)) return JournalSpace::no_descriptor;
-  return taking_ ? JournalSpace::waiting : JournalSpace::lacking;
+  if (taking_) return JournalSpace::waiting;
+  return has_lengthened_ ? JournalSpace::lengthened : JournalSpace::lacking;
 }
 
 void JournalFiles::stop_waiting() {
@@ -207,10 +244,12 @@ void JournalFiles::prepare(uint64_t number) {
       again = lacks_space_ && !stop_waiting_;
       if (failure) {
         failure_ = *failure;
+        failed_attempts_++;
         if (!again) state_ = State::failed;
       } else {
         state_ = State::ready;
         ready_ = std::move(file);
+        has_lengthened_ = false;
       }
     }
     changed_.notify_all();
@@ -241,7 +280,8 @@ std::optional<Failure> JournalFiles::make(uint64_t number, uint64_t least_bytes,
 }
 
 // Renames the oldest spare file to the target's name and opens it, preferring one that an earlier attempt already renamed. Missing
-// files, directories and links are skipped. After any other error the file stays listed for the next attempt.
+// files, directories and links are skipped. After any other error the file stays listed for the next attempt. A file that shares blocks
+// with a copy is deleted: overwriting it would take new space, and a write that finds none fails the store.
 std::optional<Failure> JournalFiles::open_spare(const JournalFile& target, FileDescriptor& out, bool& found) {
   for (;;) {
     std::string name;
@@ -275,6 +315,14 @@ std::optional<Failure> JournalFiles::open_spare(const JournalFile& target, FileD
     if (error != 0) {
       put_back(journal_file_name(target.number));
       return system_failure("open", target.path, error);
+    }
+    if (is_shared(out, 0, UINT64_MAX)) {
+      out = {};
+      if (const int kept = unlink_file(target.path, health_->trace()); kept != 0) {
+        put_back(journal_file_name(target.number));
+        return system_failure("unlink", target.path, kept);
+      }
+      continue;
     }
     found = true;
     return std::nullopt;

@@ -31,9 +31,8 @@ enum class JournalSpace : uint32_t {
   lacking,  // no space for the next file yet; retrying
   waiting,  // no disk space for the next file, and the journal is blocked
   no_descriptor,  // the next file cannot be opened; retrying, while the journal lengthens its current file
+  lengthened,  // no space or no inode for the next file; retrying, and the journal has lengthened its current file
 };
-
-bool is_out_of_files(const Failure& failure);
 
 struct JournalFile {
   FileDescriptor file;
@@ -55,12 +54,14 @@ class JournalFiles {
 
   // Starts preparing the journal file with this number. One file is prepared at a time; repeated calls are harmless.
   void request(uint64_t number);
-  // Waits for the journal file with this number, requesting it if necessary. Blocks while the disk is full, and with
-  // `awaits_descriptor` also while the file cannot be opened.
-  std::optional<Failure> take(uint64_t number, JournalFile& out, bool awaits_descriptor = true);
+  // Waits for the journal file with this number, requesting it if necessary. Blocks while the file cannot be made.
+  std::optional<Failure> take(uint64_t number, JournalFile& out);
+  // Waits until the file after `current` is ready. After each failed attempt to make it, tries to extend the allocation of `current` to
+  // `bytes` instead, and sets `is_lengthened` if that worked. The next file comes first, since only a file that was left can be recycled.
+  std::optional<Failure> await_room(const JournalFile& current, uint64_t bytes, bool& is_lengthened);
   // Extends the allocation of a file from `take` to `bytes`, for a group that does not fit. Blocks while the disk is full.
   std::optional<Failure> lengthen(const JournalFile& file, uint64_t bytes);
-  // Makes current and future calls of `take` and `lengthen` fail instead of waiting for disk space.
+  // Makes current and future calls of `take`, `await_room` and `lengthen` fail instead of waiting for disk space.
   void stop_waiting();
 
   // Reports the length of each group that the journal writes.
@@ -112,10 +113,13 @@ class JournalFiles {
   bool stop_waiting_ = false;
   // The last attempt to prepare a file found no disk space, and is being retried.
   bool lacks_space_ = false;
+  uint64_t failed_attempts_ = 0;
+  // The current file was lengthened since the attempts began to fail.
+  bool has_lengthened_ = false;
   bool taking_ = false;
   // Space may have been freed since the last attempt.
   bool may_retry_ = false;
-  // True while `lengthen` is waiting for disk space.
+  // True while `lengthen` or `await_room` is waiting for disk space.
   bool lengthening_ = false;
   // True while the journal is blocked on the file being prepared, which is then written without pauses.
   std::atomic<bool> urgent_{false};

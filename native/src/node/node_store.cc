@@ -264,6 +264,8 @@ std::optional<Failure> allocate_file(const std::string& path, uint64_t bytes, bo
   // Only the new range is allocated, unless the file has holes, as it may after the data directory was copied.
   const uint64_t from = has_holes(file) ? 0 : present;
   if (error == 0 && from < bytes) error = allocate(file, from, bytes);
+  // Shortening a file frees no blocks that a copy shares. If they cannot be unshared now, the next opening tries again.
+  if (error == 0 && syncs && is_shared(file, 0, bytes)) (void)unshare_blocks(file, 0, bytes);
   // On ext4 and XFS, this also commits the directory entry of a new file.
   if (error == 0 && syncs) error = sync_all(file);
   if (error == 0) return std::nullopt;

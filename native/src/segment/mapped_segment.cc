@@ -173,6 +173,7 @@ std::optional<Failure> MappedSegment::open_writable(std::string path, uint64_t r
       return system_failure("truncation", segment->path_, error);
     }
   }
+  segment->may_be_shared_ = present > 0;
   segment->has_kept_tail_ = present > size && tail == Tail::keep;
   if (segment->has_kept_tail_) {
     segment->kept_tail_to_ = round_up(present, page_bytes());
@@ -322,6 +323,20 @@ Failure MappedSegment::unreadable() const {
   return {FailureCode::disk_failed, "a page of " + path_ + " could not be read or written (SIGBUS)"};
 }
 
+// Unshares the blocks that appends will overwrite, while a lack of space can still refuse the append. The blocks before them in the same
+// folio stay shared, since copying them could take more than the reserve has.
+std::optional<Failure> MappedSegment::unshare_tail(const FileDescriptor& file, uint64_t size) {
+  const uint64_t folio_bytes = page_bytes() * (page_bytes() / 8);
+  if (!is_shared(file, size / folio_bytes * folio_bytes, UINT64_MAX)) return std::nullopt;
+  shared_to_.store(round_up(size, folio_bytes), std::memory_order_relaxed);
+  const uint64_t from = size / page_bytes() * page_bytes();
+  const uint64_t to = std::max(kept_tail_to_, round_up(size, page_bytes()));
+  if (const int error = is_shared(file, from, to) ? unshare_blocks(file, from, to) : 0; error != 0) {
+    return system_failure("fallocate", path_, error);
+  }
+  return std::nullopt;
+}
+
 // Grows the file to at least `required` bytes. A failure changes nothing, except that a partial fallocate may leave blocks
 // behind, which the next open trims.
 std::optional<Failure> MappedSegment::grow(uint64_t required) {
@@ -332,6 +347,10 @@ std::optional<Failure> MappedSegment::grow(uint64_t required) {
   if (ended_.load(std::memory_order_acquire)) return Failure{FailureCode::invariant_broken, path_ + " is sealed and cannot be appended to"};
   PooledFile::Use file;
   if (auto failure = file_.use(file)) return failure;
+  if (may_be_shared_) {
+    if (auto failure = unshare_tail(file.descriptor(), from)) return failure;
+    may_be_shared_ = false;
+  }
   const uint64_t wanted = std::max(required, from + std::min(next_chunk_, free_bytes(file.descriptor()) / kFreePerAheadByte));
   uint64_t to = std::min(round_up(wanted, page_bytes()), reserved_);
   int error = allocate(file.descriptor(), from, to);
@@ -385,11 +404,11 @@ std::optional<Failure> MappedSegment::store(const uint8_t* source, size_t length
   size_t call_from_bytes = is_scattered ? kScatteredBytes : kCallFromBytes;
   // Where the kernel has read ahead, writing a few bytes through the mapping may dirty a whole large folio.
   if (size_ >= kMinChunkBytes) call_from_bytes = size_ < large_folios_to_.load(std::memory_order_relaxed) ? 0 : kSlowLogBytes;
-  if (is_before_hole() || is_written_by_call(length, is_flushed ? 0 : call_from_bytes)) {
+  if (must_write_by_call() || is_written_by_call(length, is_flushed ? 0 : call_from_bytes)) {
     const auto failure = file_.use(file);
     if (!failure) return write(file.descriptor(), source, length);
     // If the file cannot be opened, the append can go through the mapping, which needs no descriptor.
-    if (writer_ == SegmentWriter::pwrite || is_before_hole()) return failure;
+    if (writer_ == SegmentWriter::pwrite || must_write_by_call()) return failure;
   }
   std::memcpy(base_ + size_, source, length);
   if (Trace* const trace = this->trace()) trace->stored(path_, size_, source, length);
@@ -400,6 +419,9 @@ std::optional<Failure> MappedSegment::store(const uint8_t* source, size_t length
 // A large folio may span the allocated space and the hole after it. A store through the mapping reserves blocks for the whole folio,
 // and raises SIGBUS if the disk is full, whereas pwrite needs only the blocks that it writes.
 bool MappedSegment::is_before_hole() const { return allocated_bytes() < hole_to_.load(std::memory_order_relaxed); }
+
+// The same holds for a folio with shared blocks.
+bool MappedSegment::must_write_by_call() const { return is_before_hole() || size_ < shared_to_.load(std::memory_order_relaxed); }
 
 bool MappedSegment::is_written_by_call(size_t length, size_t from_bytes) const {
   if (writer_ != SegmentWriter::cheaper) return writer_ == SegmentWriter::pwrite;
@@ -459,6 +481,7 @@ void MappedSegment::prepare(uint64_t from) {
     if (writer_ == SegmentWriter::cheaper && !touches_.load(std::memory_order_relaxed)) return;
     const uint64_t bytes = std::min(kPopulatePieceBytes, round_up(to - at, page_bytes()));
     // After `release_ahead`, prefaulting would take the freed blocks back.
+    if (at < shared_to_.load(std::memory_order_relaxed)) return;
     if (is_before_hole() || at + bytes > round_up(allocated_bytes(), page_bytes())) return;
     if (madvise(base_ + at, bytes, MADV_POPULATE_WRITE) != 0) return;
     touched_to_.store(at + bytes, std::memory_order_relaxed);

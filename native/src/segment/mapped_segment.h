@@ -206,6 +206,8 @@ class MappedSegment {
   std::optional<Failure> store(const uint8_t* source, size_t length);
   bool is_written_by_call(size_t length, size_t from_bytes) const;
   bool is_before_hole() const;
+  bool must_write_by_call() const;
+  std::optional<Failure> unshare_tail(const FileDescriptor& file, uint64_t size);
   std::optional<Failure> write(const FileDescriptor& file, const uint8_t* source, size_t length);
   std::optional<Failure> extend_view(uint64_t to);
   std::optional<Failure> write_back_paced(uint64_t to, uint64_t piece_bytes, const Pause& pause);
@@ -230,6 +232,8 @@ class MappedSegment {
   std::atomic<bool> ended_{false};
   bool has_kept_tail_ = false;  // opened with Tail::keep, so an older mapping may show the bytes beyond the size
   uint64_t kept_tail_to_ = 0;   // where those bytes end
+  bool may_be_shared_ = false;  // an existing file that has not grown yet; guarded by grow_mutex_
+  std::atomic<uint64_t> shared_to_{0};  // a folio that begins before here may have blocks that a copy of the file shares
   std::atomic<uint64_t> hole_to_{0};  // the file may have a hole from allocated_ up to here
   int guard_slot_ = -1;
   uint64_t size_ = 0;

@@ -2,6 +2,8 @@
 
 #include <fcntl.h>
 #include <limits.h>
+#include <linux/fiemap.h>
+#include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
@@ -216,6 +218,37 @@ uint64_t free_bytes(const FileDescriptor& file) {
 bool has_holes(const FileDescriptor& file) {
   struct stat status {};
   return ::fstat(file.get(), &status) != 0 || status.st_blocks * 512 < status.st_size;
+}
+
+bool is_shared(const FileDescriptor& file, uint64_t from, uint64_t to) {
+  // FS_IOC_FIEMAP, whose header <linux/fs.h> conflicts with those of some C libraries.
+  constexpr unsigned long kMapExtents = _IOWR('f', 11, struct fiemap);
+  constexpr uint32_t kExtents = 32;
+  alignas(fiemap) char buffer[sizeof(fiemap) + kExtents * sizeof(fiemap_extent)];
+  auto* const map = reinterpret_cast<fiemap*>(buffer);
+  while (from < to) {
+    std::fill_n(buffer, sizeof buffer, 0);
+    map->fm_start = from;
+    map->fm_length = to - from;
+    map->fm_extent_count = kExtents;
+    if (::syscall(SYS_ioctl, file.get(), kMapExtents, map) != 0) return false;
+    for (uint32_t i = 0; i < map->fm_mapped_extents; i++) {
+      const fiemap_extent& extent = map->fm_extents[i];
+      if ((extent.fe_flags & FIEMAP_EXTENT_SHARED) != 0) return true;
+      from = extent.fe_logical + extent.fe_length;
+    }
+    if (map->fm_mapped_extents < kExtents) break;
+  }
+  return false;
+}
+
+int unshare_blocks(const FileDescriptor& file, uint64_t from, uint64_t to) {
+  // FALLOC_FL_UNSHARE_RANGE, which musl's headers lack.
+  constexpr int kUnshareRange = 0x40;
+  const auto start = static_cast<off_t>(from);
+  const auto length = static_cast<off_t>(to - from);
+  const int error = retry([&] { return ::fallocate(file.get(), kUnshareRange | FALLOC_FL_KEEP_SIZE, start, length); });
+  return error == EOPNOTSUPP || error == ENOSYS || error == EINVAL ? 0 : error;
 }
 
 int allocate(const FileDescriptor& file, uint64_t from, uint64_t to) {

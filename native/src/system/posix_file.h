@@ -84,6 +84,10 @@ int write_zeros(const FileDescriptor& file, uint64_t from, uint64_t to, const Pi
 uint64_t free_bytes(const FileDescriptor& file);
 // Whether the file is sparse. Callers avoid allocating a range again that has no holes, because XFS refuses that on a full disk.
 bool has_holes(const FileDescriptor& file);
+// Whether another file has blocks of this range too, as after `cp` on XFS. Overwriting them takes new space. False if unknown.
+bool is_shared(const FileDescriptor& file, uint64_t from, uint64_t to);
+// Gives the file its own copy of the range's blocks. Returns 0 also where that is impossible, as on a file system that always copies on write.
+int unshare_blocks(const FileDescriptor& file, uint64_t from, uint64_t to);
 // Allocates [from, to) and extends the file to `to`; writes zeros where the file system cannot allocate.
 int allocate(const FileDescriptor& file, uint64_t from, uint64_t to);
 // Allocates [from, to) without changing the file's size; a no-op if unsupported. It changes no bytes, so it is not traced.

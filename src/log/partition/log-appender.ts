@@ -6,7 +6,7 @@
  */
 
 import type { FlushMode } from '../../disk/disk.js';
-import { isDiskFull, shortageOf } from '../../disk/disk-errors.js';
+import { isDiskFull } from '../../disk/disk-errors.js';
 import { isMapped } from '../../disk/mapped-buffers.js';
 import { invariant, VarveError } from '../../errors/errors.js';
 import { holdsConfiguration } from '../../journal/configuration-history.js';
@@ -288,8 +288,8 @@ export class LogAppender {
     try {
       this.#host.space.withSpace('freeing', () => this.#segments.roll(this.#cursors.generation));
     } catch (error) {
-      // If no file descriptor is left for a new segment, the older segments are still deleted. A later deletion frees the active one.
-      if (shortageOf(error) !== 'descriptors') throw error;
+      // If no new segment can be created, the older segments are still deleted. A later deletion frees the active one.
+      if (!isDiskFull(error)) throw error;
     }
   }
 
@@ -335,7 +335,7 @@ export class LogAppender {
   /** @throws VarveError DISK_FULL (nothing changed) */
   #storeBytes(bytes: Buffer, start: number, end: number, endOffset: number, origin: Origin, claim: SpaceClaim): Stored {
     const length = end - start;
-    // If no file descriptor is left for a new segment, the active one may grow beyond `segmentBytes` for an append that may be a deletion.
+    // If no new segment can be created, the active one may grow beyond `segmentBytes` for an append that may be a deletion.
     // A follower allows that for a long append too, since a deletion may come after it in the leader's log.
     const mayOverflow = claim !== 'records' && (origin !== 'producer' || length <= DELETION_BYTES);
     const append = (): Stored => {

@@ -11,7 +11,7 @@
 import { crashPoint } from '../../diagnostics/crash-points.js';
 import type { Environment } from '../../system/environment.js';
 import type { DirectoryEntry, Disk, SegmentFile } from '../../disk/disk.js';
-import { shortageOf } from '../../disk/disk-errors.js';
+import { isOutOfSpace, shortageOf } from '../../disk/disk-errors.js';
 import type { DiskBudget } from '../../disk/disk-budget.js';
 import { invariant, VarveError } from '../../errors/errors.js';
 import type { Truncation } from '../../journal/journal-records.js';
@@ -176,7 +176,7 @@ export class LogSegments {
 
   /**
    * Returns the segment for the next `length` bytes, which end at offset `endOffset`, rolling if necessary.
-   * @param mayOverflow whether the active segment may outgrow `segmentBytes` if there is no descriptor for a new one
+   * @param mayOverflow whether the active segment may outgrow `segmentBytes` if a new one cannot be created
    */
   roomFor(length: number, endOffset: number, generation: number, mayOverflow = false): Segment {
     let active = this.list.active;
@@ -190,7 +190,7 @@ export class LogSegments {
     } catch (error) {
       const mostBytes = maxBytes + (mayOverflow ? MAX_STORED_BATCH_BYTES : 0);
       const fits = active.length + length <= mostBytes && endOffset - active.base <= MAX_SEGMENT_OFFSETS;
-      if (!fits || shortageOf(error) !== 'descriptors') throw error;
+      if (!fits || !(shortageOf(error) === 'descriptors' || (mayOverflow && isOutOfSpace(error)))) throw error;
     }
     this.dates.noteAppend(active, reading);
     this.#preallocation.beforeAppend(active, length, segmentBytes, this.#files.mapped.count);

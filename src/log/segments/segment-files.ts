@@ -51,16 +51,22 @@ export class SegmentFiles implements SegmentSource {
   }
 
   readIndexesSync(segment: Segment): SegmentIndexes | undefined {
-    const offsets = this.#disk.readFileSync(`${segment.stem}.index`);
-    const times = offsets && this.#disk.readFileSync(`${segment.stem}.timeindex`);
-    return this.#indexesOf(segment, offsets, times);
+    const read = (path: string): Buffer | undefined => {
+      try {
+        return this.#disk.readFileSync(path);
+      } catch (error) {
+        return asMissing(error);
+      }
+    };
+    const offsets = read(`${segment.stem}.index`);
+    return this.#indexesOf(segment, offsets, offsets && read(`${segment.stem}.timeindex`));
   }
 
   async readIndexes(segment: Segment): Promise<SegmentIndexes | undefined> {
     const saved = segment.loadedIndexes?.saved;
     const [offsets, times] = await Promise.all([
-      this.#disk.readFile(`${segment.stem}.index`),
-      this.#disk.readFile(`${segment.stem}.timeindex`),
+      this.#disk.readFile(`${segment.stem}.index`).catch(asMissing),
+      this.#disk.readFile(`${segment.stem}.timeindex`).catch(asMissing),
     ]);
     // Read again if a checkpoint has written the index files meanwhile.
     if (segment.loadedIndexes?.saved !== saved) return this.readIndexes(segment);
@@ -127,6 +133,12 @@ export class SegmentFiles implements SegmentSource {
     file.close();
     throw unusable(segment, `the file has ${file.size} of its ${length} bytes`);
   }
+}
+
+/** An index is only a hint, so one that cannot be read is rebuilt from the segment, like a missing one. */
+function asMissing(error: unknown): undefined {
+  if (!(error instanceof VarveError && error.code === 'DISK_FAILED')) throw error;
+  return undefined;
 }
 
 function unusable(segment: Segment, what: string, cause?: unknown): VarveError {

@@ -1,5 +1,5 @@
 // Segment and index files that are missing, stale or belong to another log.
-import { copyFileSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { copyFileSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { Trace } from '../../../src/disk/trace.js';
@@ -257,4 +257,37 @@ test('an I/O error at the creation of a segment fails the store', async () => {
   expect(store.failed).toMatchObject({ code: 'DISK_FAILED' });
   await expect(log.append([{ value: 'small' }])).rejects.toBe(store.failed);
   await store.close();
+});
+
+describe.each(['index', 'timeindex'])('a directory in the place of a .%s file', (extension) => {
+  test.each(['sealed', 'active'])(
+    'of the %s segment keeps no lookup, checkpoint or deletion from working',
+    async (which) => {
+      const path = temporaryDirectory();
+      const open = async () => {
+        const store = await openStore(path, { create: true });
+        return { store, log: await store.openLog('t', 0, { segmentBytes: 1 << 20 }) };
+      };
+      const append = async (log: Log, count: number) => {
+        for (let i = 0; i < count; i++) await log.append([{ value: Buffer.alloc(100_000), timestamp: 1000 + log.end }]);
+      };
+      const first = await open();
+      await append(first.log, 15);
+      await first.store.close();
+      const directory = join(path, readdirSync(path).find((name) => name.startsWith('t-0.'))!);
+      const index = join(directory, `${(which === 'sealed' ? '0' : '10').padStart(20, '0')}.${extension}`);
+      rmSync(index);
+      mkdirSync(index);
+
+      const { store, log } = await open();
+      const lookUp = async () => [await log.offsetForTimestamp(1003), await log.offsetForTimestamp(1012)];
+      expect(await lookUp()).toMatchObject([{ offset: 3 }, { offset: 12 }]);
+      await append(log, 10);
+      await store.checkpoint();
+      expect(await lookUp()).toMatchObject([{ offset: 3 }, { offset: 12 }]);
+      await log.deleteBefore(22);
+      expect([store.failed, log.start]).toEqual([undefined, 22]);
+      await store.close();
+    },
+  );
 });

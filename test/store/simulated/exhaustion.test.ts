@@ -1,12 +1,15 @@
-// A store with default options on a full simulated disk, under the rules of ext4 and of XFS. Every call ends, nothing that was
-// acknowledged is lost, and deleting records lets appends resume. EXHAUSTION=all sweeps the free space in smaller steps.
+// A store with default options on a full simulated disk, under the rules of ext4 and of XFS, also without inodes, with blocks kept for root,
+// and with blocks that a copy shares. Every call ends, nothing that was acknowledged is lost, and deleting records lets appends resume.
+// EXHAUSTION=all sweeps the free space in smaller steps.
 import { describe, expect, test } from 'vitest';
 import { Prng } from '../../../harness/prng.js';
+import { shortageText } from '../../../src/disk/disk-errors.js';
 import { Store } from '../../../src/store/partition-store.js';
 import { EventKind, EventLoop } from '../../../torture/sim/event-loop.js';
 import { runToEnd } from '../../../torture/sim/microtasks.js';
 import { SimMachine } from '../../../torture/sim/sim-machine.js';
 import { TwinDisk } from '../../../torture/twin/twin-disk.js';
+import { TwinFileSystem } from '../../../torture/twin/twin-file-system.js';
 
 const KIB = 1024;
 const MIB = 1024 * KIB;
@@ -23,10 +26,11 @@ class Host {
   /** The offset after the last acknowledged record. */
   acknowledged = 0;
 
-  constructor(type, options) {
+  constructor(type, options, logOptions) {
     this.machine = new SimMachine(this.loop, 'host', 1, new Prng(1));
     Object.assign(this.machine.fileSystem, { type, totalBytes: 1024 * MIB, reservesAddresses: false });
     this.options = options;
+    this.logOptions = logOptions;
   }
 
   async open() {
@@ -34,7 +38,7 @@ class Host {
     this.disk = new TwinDisk(this.machine.fileSystem, { scheduler });
     const runtime = { disk: this.disk, path: '/store', bootId: `${this.machine.boots}`, environment };
     this.store = await Store.open(runtime, { create: true, ...this.options });
-    this.log = await this.store.openLog('t', 0);
+    this.log = await this.store.openLog('t', 0, this.logOptions);
     expect(this.log.recovery.damaged).toEqual([]);
     expect(this.log.end).toBeGreaterThanOrEqual(this.acknowledged);
   }
@@ -57,7 +61,21 @@ class Host {
   /** Another program takes all free space but `bytes`. */
   leave(bytes) {
     const { fileSystem } = this.machine;
-    fileSystem.foreignBytes += Math.max(0, fileSystem.freeSpace().freeBytes - bytes);
+    fileSystem.foreignBytes += Math.max(0, fileSystem.allocatableBytes - bytes);
+  }
+
+  /** Another program takes all free inodes. */
+  takeInodes() {
+    const { fileSystem } = this.machine;
+    fileSystem.maxInodes = fileSystem.usedInodes;
+  }
+
+  /** Appends until that is refused. @returns the refusal */
+  async fill(bytes) {
+    for (;;) {
+      const refusal = await this.append(bytes).catch((error) => error);
+      if (refusal !== undefined) return refusal;
+    }
   }
 
   /** Another program takes whatever is free, faster than any asynchronous call ends, and then pauses. @returns what stops it */
@@ -91,8 +109,8 @@ class Host {
 }
 
 /** Runs the scenario on a store that has `storedMib` of records, and has been idle since it was opened. */
-async function simulate(type, scenario, { storedMib = 4, options = {} } = {}) {
-  const host = new Host(type, options);
+async function simulate(type, scenario, { storedMib = 4, options = {}, logOptions = {} } = {}) {
+  const host = new Host(type, options, logOptions);
   let isOver = false;
   const result = (async () => {
     await host.open();
@@ -239,6 +257,159 @@ describe.each(['ext4', 'xfs'])('on %s', (type) => {
     };
     return simulate(type, scenario, { options });
   });
+});
+
+const SMALL_SEGMENTS = { logOptions: { segmentBytes: MIB } };
+
+describe.each(['ext4', 'xfs'])('on %s without free inodes', (type) => {
+  test.each(isAll ? [1000, 16_000, 100_000, 400_000] : [16_000, 400_000])(
+    'appends of %i bytes are refused with the reason, and a deletion lets them resume',
+    (bytes) =>
+      simulate(
+        type,
+        async (host) => {
+          host.takeInodes();
+          expect(await host.fill(bytes)).toMatchObject({ code: 'DISK_FULL', message: expect.stringMatching(/inodes/) });
+          expect(shortageText(host.store.stats())).toMatch(/inodes/);
+          await host.expectRemedy();
+        },
+        { storedMib: 8, ...SMALL_SEGMENTS },
+      ),
+  );
+
+  test.each(['process', 'power'])('a burst outgrows the journal, is stored, and survives a crash of the %s', (how) =>
+    simulate(
+      type,
+      async (host) => {
+        host.takeInodes();
+        const burst = () => Promise.all(Array.from({ length: 50 }, () => codeOf(host.append(16_000))));
+        while (!(await burst()).includes('DISK_FULL'));
+        await host.stop(how);
+        host.machine.fileSystem.maxInodes += 10;
+        await host.open();
+        await host.expectReadable();
+      },
+      { options: { directFlushBytes: 0 } },
+    ),
+  );
+
+  test('a deletion is stored when the bytes run out too', () =>
+    simulate(
+      type,
+      async (host) => {
+        host.takeInodes();
+        const appends = Array.from({ length: 50 }, () => host.append(16_000));
+        host.leave(0);
+        await Promise.all(appends);
+        await host.expectRemedy();
+      },
+      { storedMib: 8, options: { directFlushBytes: 0 }, logOptions: { segmentBytes: 2 * MIB } },
+    ));
+
+  test('a store that was closed opens, so that records can be deleted', () =>
+    simulate(
+      type,
+      async (host) => {
+        await host.stop('close');
+        host.takeInodes();
+        await host.open();
+        await host.expectRemedy();
+      },
+      SMALL_SEGMENTS,
+    ));
+});
+
+describe.each([
+  ['root', true],
+  ['a user', false],
+])('as %s, on ext4 with blocks that are kept for root', (_who, isRoot) => {
+  const keepForRoot = (host) => Object.assign(host.machine.fileSystem, { rootBytes: 50 * MIB, isRoot });
+
+  test.each(isAll ? [0, 1, 2, 3, 5, 8] : [0, 3])('a deletion ends the shortage of a disk that had %i MiB left', (mib) =>
+    simulate('ext4', async (host) => {
+      keepForRoot(host);
+      host.leave(mib * MIB);
+      expect((await host.fill(200_000)).code).toBe('DISK_FULL');
+      host.leave(0);
+      await host.stop('power');
+      await host.open();
+      await host.fill(200_000);
+      await host.expectRemedy();
+      expect(host.store.stats().full).toBe(false);
+    }),
+  );
+
+  test("topics resume beside a queue's headroom", () =>
+    simulate(
+      'ext4',
+      async (host) => {
+        keepForRoot(host);
+        await host.store.keepHeadroom(['queue']);
+        host.leave(0);
+        await host.store.keepHeadroom([]);
+        await host.fill(200_000);
+        await host.log.deleteBefore(host.log.end);
+        await host.store.keepHeadroom([]);
+        await host.expectRemedy();
+      },
+      { storedMib: 8 },
+    ));
+
+  test('a new store is made only if it fits', () =>
+    simulate('ext4', async (host) => {
+      await host.stop('close');
+      host.machine.fileSystem = Object.assign(new TwinFileSystem(), {
+        totalBytes: 1024 * MIB,
+        foreignBytes: 980 * MIB,
+      });
+      keepForRoot(host);
+      host.acknowledged = 0;
+      expect(await codeOf(host.open())).toBe(isRoot ? 'ok' : 'DISK_FULL');
+    }));
+});
+
+describe.each(['close', 'process'])('on XFS, after a %s and a copy that shares its blocks', (how) => {
+  test.each(['before', 'after'])('a disk that fills %s the opening refuses appends, and a deletion works', (when) =>
+    simulate('xfs', async (host) => {
+      for (let i = 0; i < 100; i++) await host.append(5000);
+      await host.stop(how);
+      host.machine.fileSystem.copyWithSharedBlocks();
+      if (when === 'before') host.leave(0);
+      await host.open();
+      host.leave(0);
+      expect((await host.fill(1000)).code).toBe('DISK_FULL');
+      await host.expectReadable();
+      for (let offset = 1; offset <= 100; offset++) await host.log.deleteBefore(offset);
+      // The deleted records' blocks stay with the copy.
+      host.machine.fileSystem.foreignBytes = 1;
+      await host.expectRemedy();
+    }),
+  );
+});
+
+describe('a large volume with 450 MiB free', () => {
+  const levelOf = async (host) => {
+    host.machine.fileSystem.totalBytes = 16_000 * MIB;
+    host.leave(450 * MIB);
+    return (await host.store.keepHeadroom(['t'])).level;
+  };
+
+  test('is ample for a small queue or table, which learns what it needs before the disk is full', () =>
+    simulate('ext4', async (host) => {
+      expect(await levelOf(host)).toBe('ample');
+      host.leave(15 * MIB);
+      expect(await host.store.keepHeadroom([])).toMatchObject({
+        level: 'low',
+        shortfall: '15 MiB are free, and 23 MiB are needed',
+      });
+    }));
+
+  test('is low for a large store', () =>
+    simulate('ext4', async (host) => {
+      const large = await host.store.openLog('large', 0);
+      Object.defineProperty(large, 'sizeBytes', { value: 500 * MIB });
+      expect(await levelOf(host)).toBe('low');
+    }));
 });
 
 test.each(['process', 'power'])(
