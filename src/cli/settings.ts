@@ -292,7 +292,7 @@ export const SETTINGS: readonly Setting[] = [
   {
     key: 'scrubBytesPerSecond',
     flag: '--scrub-bytes-per-second <size>',
-    help: 'read rate of that scan (default: 16MiB for all nodes of a disk)',
+    help: 'highest read rate of that scan (default: 16MiB for all nodes of a disk)',
     ...size(),
   },
   {

@@ -67,6 +67,7 @@ export const FINDINGS = {
   'disk-stalled': ['self', 'unready', 'repair-disk', 'no fsync has completed for {detail} s, so topics and access rules may be outdated here: check the disk, or stop the node'],
   'disk-test-failed': ['self', 'unready', 'repair-disk', 'its disk has not completed a test write in {detail} s'],
   'disk-slow': ['self', 'warning', 'repair-disk', 'the disk is slow: writes waited {detail} ms, several times as long as on most other nodes, so this node gives up its leaderships. Check the device and its limits'],
+  'scrub-late': ['self', 'warning', 'configure', 'the check of all stored data is {detail} minutes late, so corruption may go unnoticed for longer: if this node was not down, raise scrubBytesPerSecond or scrubIntervalMs'],
   'disk-rolled-back': ['partitions', 'warning', 'start', 'the data directory is an older copy: {count} replicas wait for a majority of the others{detail}'],
   founding: ['nodes', 'unready', 'start', 'the first start of the cluster is waiting for {names}'],
   'not-founded': ['self', 'unready', 'mount-volume', 'the data directories of all nodes are empty. If this cluster has run before, restart the nodes with their volumes mounted. Only if it is new, run {command}'],

@@ -162,11 +162,11 @@ export interface NodeOptions {
   /** Limit on client connections. Default 4096. */
   readonly maxConnections?: number;
   /**
-   * The scrubber rereads everything that is stored this often, to find corruption before a reader does. Default 7 days; 0: never. The
-   * first pass begins when the node is started.
+   * The scrubber rereads everything that is stored this often, to find corruption before a reader does. Default 7 days; 0: never. It
+   * spreads each pass over this time, and continues it after a restart.
    */
   readonly scrubIntervalMs?: number;
-  /** The scrubber's read rate. Default 16 MiB/s, which the nodes of one disk divide. */
+  /** The scrubber's highest read rate. Default 16 MiB/s, which the nodes of one disk divide. */
   readonly scrubBytesPerSecond?: number;
   /** Rate limit for fetching repair data from peers, and for self-healing's copies to one node, or at the default of 32 MiB/s to one disk. 0: no limit. */
   readonly repairBytesPerSecond?: number;

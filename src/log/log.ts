@@ -126,8 +126,16 @@ export interface VerifyOptions {
   readonly active?: boolean;
   /** Verifies only the segment that holds this offset. */
   readonly at?: number;
-  /** For the scrubber: verifies only segments that begin in [from, to), calling `onSegment` after each. @internal */
-  readonly part?: { readonly from: number; readonly to: number; onSegment(end: number, bytes: number): Promise<void> };
+  /**
+   * For the scrubber: verifies only segments that begin in [from, to), calling `onSegment` after each. `pause` follows each read, in place
+   * of the wait for `bytesPerSecond`. @internal
+   */
+  readonly part?: {
+    readonly from: number;
+    readonly to?: number;
+    onSegment(end: number, bytes: number): Promise<void>;
+    pause?(bytes: number): Promise<void>;
+  };
 }
 
 /** The result of `Log.verify`. */

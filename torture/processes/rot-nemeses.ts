@@ -83,7 +83,8 @@ async function whileDown(arena: Arena, id: number, act: Damaging): Promise<void>
   await cluster.stop(id);
   await damaged(arena, id, act);
   await restart(arena, [id]);
-  await cluster.scrubbed(id, 1);
+  // A restarted node first ends the pass that it had begun.
+  await cluster.scrubbed(id, 2);
 }
 
 async function damaged({ history, count, notApplied }: Arena, node: number, act: Damaging): Promise<void> {

@@ -144,6 +144,10 @@ export class Replication {
       partitions: this.partitions,
       files: store.sideFiles,
       storesOnDisk: () => store.storesOnDisk,
+      writingMs: () => {
+        const { syncMsTotal, writeMsTotal = 0 } = store.stats().journal;
+        return syncMsTotal + writeMsTotal;
+      },
       links: () => this.links.values(),
       event,
       onFatal,
@@ -188,6 +192,7 @@ export class Replication {
       isRegistered: (peer) => includes(this.plane.controller.state.nodes, peer),
       event,
     });
+    this.health.add(() => this.care.findings);
     this.health.add(() => [...this.rollback.findings, ...this.foundingGuard.findings, ...clockFindings(store)]);
     this.health.add(() => [...this.plane.findings, ...this.peers.findings, ...wallClock.findings]);
     this.peers = new Peers({

@@ -33,6 +33,8 @@ export interface LogCareHost {
   readonly partitions: Partitions;
   readonly files: SideFiles;
   storesOnDisk(): number;
+  /** @see ScrubberOptions.writingMs */
+  writingMs(): number;
   links(): Iterable<PeerLink>;
   event(level: NodeEvent['level'], event: string, details: NodeEvent['details']): void;
   onFatal(error: unknown): void;
@@ -56,6 +58,7 @@ export class LogCare {
         const rate = options.scrubBytesPerSecond;
         return rate === DISK_RATES.scrubBytesPerSecond ? Math.ceil(rate / host.storesOnDisk()) : rate;
       },
+      writingMs: () => host.writingMs(),
       logs: () => host.partitions.replicas.map(({ log }) => log),
       files: host.files,
       onFatal,
@@ -73,6 +76,10 @@ export class LogCare {
 
   get scrubber(): Scrubber['stats'] {
     return this.#scrubber.stats;
+  }
+
+  get findings(): Scrubber['findings'] {
+    return this.#scrubber.findings;
   }
 
   get repairs(): Repairer['stats'] {

@@ -1,7 +1,7 @@
 /** Implements `Log.verify`: checks segments from the oldest on, and records corruption as it is found. */
 import type { Disk } from '../../disk/disk.js';
 import type { DiskBudget } from '../../disk/disk-budget.js';
-import type { Environment } from '../../system/environment.js';
+import { type Environment, sleep } from '../../system/environment.js';
 import { VarveError } from '../../errors/errors.js';
 import { checkOptionNames } from '../../errors/arguments.js';
 import type { Segment } from '../../segment/segment.js';
@@ -32,7 +32,8 @@ export async function verifyLog(
   const { from = 0, to = Infinity } = part ?? {};
   const segmentAt = (offset: number): Segment => segments.list.all[segments.list.indexOf(offset)]!;
   const wanted = at === undefined ? segments.list.all.filter(({ base }) => base >= from && base < to) : [segmentAt(at)];
-  const pace = bytesPerSecond === undefined ? undefined : { bytesPerSecond, budget: log.budget };
+  const keepRate = (bytes: number): Promise<void> => sleep(log.environment, (bytes / bytesPerSecond!) * 1000, signal);
+  const pace = bytesPerSecond === undefined ? undefined : { pause: part?.pause ?? keepRate, budget: log.budget };
   const damaged: DamageReport[] = [];
   const resealed: number[] = [];
   const sum = { segments: 0, batches: 0, bytes: 0 };

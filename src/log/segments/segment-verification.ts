@@ -8,7 +8,7 @@
  */
 import type { Disk } from '../../disk/disk.js';
 import type { DiskBudget } from '../../disk/disk-budget.js';
-import { type Environment, sleep } from '../../system/environment.js';
+import type { Environment } from '../../system/environment.js';
 import { VarveError } from '../../errors/errors.js';
 import { entryMatches } from '../../index/offset-index.js';
 import { BATCH_HEADER_BYTES, batchSizeAt, MAGIC, magicAt } from '../../record/record-batch.js';
@@ -28,8 +28,8 @@ export interface VerificationContext {
   /** The leader epoch at an offset; undefined if it is no longer known. */
   readonly epochAt: (offset: number) => number | undefined;
   readonly signal: AbortSignal | undefined;
-  /** Set for a scan in the background, which keeps to this rate and to the disk budget. */
-  readonly pace: { readonly bytesPerSecond: number; readonly budget: DiskBudget } | undefined;
+  /** Set for a scan in the background, which pauses after each read and keeps to the disk budget. */
+  readonly pace: { readonly pause: (bytes: number) => Promise<void>; readonly budget: DiskBudget } | undefined;
   /** If true, known corrupted ranges are also rechecked and reported. By default they are skipped. */
   readonly afresh?: boolean;
 }
@@ -241,15 +241,13 @@ class Verification {
   }
 
   #reader(): Pick<Disk, 'readFile'> {
-    const { environment, disk, signal, pace } = this.#context;
+    const { disk, signal, pace } = this.#context;
     return {
       readFile: async (path, position, length) => {
         if (pace !== undefined) await pace.budget.take(length ?? PIECE_BYTES);
         signal?.throwIfAborted();
         const bytes = await disk.readFile(path, position, length);
-        if (pace !== undefined && bytes !== undefined) {
-          await sleep(environment, (bytes.length / pace.bytesPerSecond) * 1000, signal);
-        }
+        if (bytes !== undefined) await pace?.pause(bytes.length);
         return bytes;
       },
     };
