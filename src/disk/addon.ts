@@ -216,7 +216,7 @@ interface Addon {
   emulateDisk(fsyncUs: number, iops: number, bytesPerSecond: number): void;
   emulatedSync(path: string, writtenBytes: number): number;
   emulatedRead(): number;
-  emulatedTotals(): { operations: number; bytes: number; dirtyBytes: number };
+  emulatedTotals(): { operations: number; bytes: number; readBytes: number; dirtyBytes: number };
   setAlarm(microseconds: number): void;
 }
 

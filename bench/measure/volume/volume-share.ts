@@ -40,7 +40,8 @@ const POLL_MS = 250;
 interface Reading {
   readonly atMs: number;
   readonly operations: number;
-  readonly deviceBytes: number;
+  readonly writtenBytes: number;
+  readonly readBytes: number;
   readonly journalBytes: number;
   readonly directBytes: number;
   readonly dirtyBytes: number;
@@ -63,8 +64,9 @@ export async function measureVarve(
   volumes: Volumes,
   partitionCounts: readonly number[],
   checkpoints: number,
+  flags: readonly string[],
 ): Promise<Share[]> {
-  const place = { ...workspace, folder: join(workspace.folder, 'varve'), ...volumes.launch };
+  const place = { ...workspace, folder: join(workspace.folder, 'varve'), ...volumes.launch, flags };
   const cluster = await warmed(await BenchCluster.start(place));
   const shares: Share[] = [];
   for (const partitions of partitionCounts) shares.push(await runVarve(cluster, volumes, partitions, checkpoints));
@@ -80,11 +82,12 @@ async function runVarve(
 ): Promise<Share> {
   const settled = async (): Promise<Reading> => {
     const dirtyBytes = await volumes.settle();
-    const [{ journal }, { operations, bytes }] = await Promise.all([cluster.status(1), volumes.traffic()]);
+    const [{ journal }, { operations, bytes, readBytes }] = await Promise.all([cluster.status(1), volumes.traffic()]);
     return {
       atMs: performance.now(),
       operations,
-      deviceBytes: bytes,
+      writtenBytes: bytes - readBytes,
+      readBytes,
       journalBytes: journal.writtenBytes,
       directBytes: journal.directBytes,
       dirtyBytes,
@@ -110,14 +113,15 @@ function report(partitions: number, records: number, first: Reading, last: Readi
   const during = (figure: keyof Reading): number => last[figure] - first[figure];
   const leftBytes = during('dirtyBytes');
   const seconds = during('atMs') / 1000 + leftBytes / BYTES_PER_SECOND;
-  const writtenBytes = during('deviceBytes') + leftBytes;
+  const writtenBytes = during('writtenBytes') + leftBytes;
   const share = shareOf(partitions, records, seconds, writtenBytes);
   const part = (bytes: number): string => (bytes / (seconds * BYTES_PER_SECOND)).toFixed(2);
   const parts = [
     `direct flushes ${part(during('directBytes'))}`,
     `journal ${part(during('journalBytes'))}`,
     `second writes and metadata ${part(writtenBytes - during('journalBytes') - during('directBytes'))}`,
-    `unused ${part(Math.max(0, seconds * BYTES_PER_SECOND - writtenBytes))}`,
+    `reads ${part(during('readBytes'))}`,
+    `unused ${part(Math.max(0, seconds * BYTES_PER_SECOND - writtenBytes - during('readBytes')))}`,
   ];
   print('Varve', share, seconds);
   console.log(`  the volume's throughput: ${parts.join(', ')}; ${count(during('operations') / seconds)} IOPS`);
@@ -142,7 +146,7 @@ export async function measureKafka(workspace: Workspace, runs: readonly Share[])
     const records = await write(log, wanted);
     const last = await settled();
     const seconds = (last.busyMs - first.busyMs) / 1000;
-    shares.push(shareOf(partitions, records, seconds, last.bytes - first.bytes));
+    shares.push(shareOf(partitions, records, seconds, last.bytes - last.readBytes - (first.bytes - first.readBytes)));
     print('Kafka', shares.at(-1)!, seconds);
     await log.remove();
   }

@@ -22,7 +22,9 @@ const NODES = [1, 2, 3];
 /** What a volume has been asked to do so far. */
 export interface Traffic {
   readonly operations: number;
+  /** Read and written. */
   readonly bytes: number;
+  readonly readBytes: number;
 }
 
 export interface BlockTraffic extends Traffic {
@@ -134,5 +136,10 @@ function blockTraffic(device: string): BlockTraffic {
     .split(/ +/)
     .map(Number);
   const [reads, , readSectors, , writes, , writtenSectors, , , busyMs] = fields;
-  return { operations: reads! + writes!, bytes: SECTOR_BYTES * (readSectors! + writtenSectors!), busyMs: busyMs! };
+  return {
+    operations: reads! + writes!,
+    bytes: SECTOR_BYTES * (readSectors! + writtenSectors!),
+    readBytes: SECTOR_BYTES * readSectors!,
+    busyMs: busyMs!,
+  };
 }

@@ -34,7 +34,7 @@ Napi::Value emulated_read(Call& call) {
   return call.result(std::chrono::duration<double, std::milli>(disk->read(EmulatedDisk::take_read_bytes(), now) - now).count());
 }
 
-// emulatedTotals() → { operations, bytes, dirtyBytes }
+// emulatedTotals() → { operations, bytes, readBytes, dirtyBytes }
 Napi::Value emulated_totals(Call& call) {
   EmulatedDisk* const disk = EmulatedDisk::installed();
   if (disk == nullptr) return call.invalid("no disk is emulated");
@@ -42,6 +42,7 @@ Napi::Value emulated_totals(Call& call) {
   const auto result = Napi::Object::New(call.env);
   result.Set("operations", totals.operations);
   result.Set("bytes", totals.bytes);
+  result.Set("readBytes", totals.read_bytes);
   result.Set("dirtyBytes", totals.dirty_bytes);
   return result;
 }

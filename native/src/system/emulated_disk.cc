@@ -58,6 +58,7 @@ uint64_t EmulatedDisk::take_read_bytes() {
 
 EmulatedDisk::Time EmulatedDisk::read(uint64_t length, Time began) {
   const std::lock_guard lock(mutex_);
+  totals_.read_bytes += length;
   return length == 0 ? began : transfer(length, began);
 }
 

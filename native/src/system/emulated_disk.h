@@ -37,6 +37,7 @@ class EmulatedDisk {
   struct Totals {
     uint64_t operations = 0;
     uint64_t bytes = 0;
+    uint64_t read_bytes = 0;  // a part of `bytes`
     uint64_t dirty_bytes = 0;  // what syncing every file would write now
   };
 
