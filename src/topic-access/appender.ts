@@ -2,6 +2,7 @@
  * This node's appends to one partition, as an idempotent producer. After a leader change, a batch is retried on the new leader, which
  * stores it once and in order. A retry by the client instead could not be told from a new message.
  */
+import { SendPace } from '../concurrency/send-pace.js';
 import {
   BatchBuilder,
   invariant,
@@ -80,6 +81,8 @@ export class IdempotentAppender implements Appender {
   #inFlight: Promise<number | VarveError>[] = [];
   #producer: { readonly id: number; sequence: number; appendedAt: number } | undefined;
   #isPumping = false;
+  readonly #pace = new SendPace();
+  #isAwaitingTurn = false;
   /** The last batch of the queue, while `append` may add to it. */
   #open: { readonly builder: BatchBuilder; readonly stored: Promise<number> } | undefined;
 
@@ -179,6 +182,7 @@ export class IdempotentAppender implements Appender {
       if (this.#inFlight.length > 0 && this.#queue[this.#inFlight.length - 1]!.expectedOffset !== undefined) return;
       const batch = this.#queue[this.#inFlight.length]!;
       if (batch.bytes === undefined) {
+        if (this.#awaitsTurn(batch)) return;
         batch.onSeal();
         batch.producerId = producer.id;
         const baseSequence = producer.sequence;
@@ -191,13 +195,35 @@ export class IdempotentAppender implements Appender {
     }
   }
 
+  /** Whether the batch can still take records, and would leave too soon after the last one. It is then sent later. */
+  #awaitsTurn(batch: Batch): boolean {
+    const isOpen = batch === this.#queue.at(-1) && batch.expectedOffset === undefined;
+    if (!isOpen || batch.builder.sizeBytes >= SHARED_BATCH_BYTES) return false;
+    const { environment } = this.#node;
+    const waitMs = this.#pace.waitMs(environment.monotonic(), this.#inFlight.length, WINDOW);
+    if (waitMs === 0) return false;
+    if (this.#isAwaitingTurn) return true;
+    this.#isAwaitingTurn = true;
+    environment.after(waitMs, () => {
+      this.#isAwaitingTurn = false;
+      if (this.#inFlight.length > 0) this.#send();
+    });
+    return true;
+  }
+
   #attempt(batch: Batch): Promise<number | VarveError> {
     const { acks, expectedOffset } = batch;
+    const { environment } = this.#node;
+    const sentAtMs = environment.monotonic();
+    this.#pace.noteSent(sentAtMs);
     batch.openAttempts++;
     return this.#partition
       .append(batch.bytes!, expectedOffset === undefined ? { acks } : { acks, expectedOffset })
       .then(
-        ({ baseOffset }) => baseOffset,
+        ({ baseOffset }) => {
+          this.#pace.noteCommit(environment.monotonic() - sentAtMs);
+          return baseOffset;
+        },
         (error: VarveError) => {
           if (error.code !== 'OUTCOME_UNKNOWN') batch.openAttempts--;
           return error;

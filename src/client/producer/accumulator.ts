@@ -8,7 +8,8 @@
  * A batch closes when it is full; an open one is due when it has waited lingerMs, and with lingerMs 0 at the end of the
  * event-loop tick. Whatever is due for one node goes out in one request. While maxInFlight requests to a node are unanswered
  * nothing more is sent to it and its batches keep filling, so load makes batches larger by itself. A node that is slow under many
- * small batches gets fewer requests at a time (request-window.ts).
+ * small batches gets fewer requests at a time (request-window.ts). On a distant link, open batches also wait for their turn, so that the
+ * windows of their partition and their node do not fill at once (send-pace.ts).
  *
  * Order, retries and their guarantees: partition-queue.ts. A batch that could not be sent within deliveryTimeoutMs fails with
  * TIMEOUT and was not appended; one that was sent and got no answer fails with OUTCOME_UNKNOWN; an idempotent producer first
@@ -315,7 +316,7 @@ export class Accumulator {
       if (lane.candidates.length === 0) touched.push(lane);
       lane.candidates.push(queue);
     }
-    for (const lane of touched) this.#fillLane(lane, nowMs);
+    for (const lane of touched) nextLingerMs = Math.min(nextLingerMs, this.#fillLane(lane, nowMs));
     if (nextLingerMs !== Number.POSITIVE_INFINITY) this.#startLingerTimer(nextLingerMs);
   };
 
@@ -373,6 +374,12 @@ export class Accumulator {
     return Math.max(0, queue.open.createdAtMs + this.#options.lingerMs - nowMs);
   }
 
+  /** Like `#waitMs`, but an open batch also waits for its turn. */
+  #pacedWaitMs(lane: NodeLane, queue: PartitionQueue, nowMs: number): number {
+    if (queue.closed.length > 0) return 0;
+    return Math.max(this.#waitMs(queue, nowMs), queue.paceMs(nowMs), lane.window.paceMs(nowMs));
+  }
+
   #lane(node: number): NodeLane {
     let lane = this.#lanes.get(node);
     if (lane === undefined) {
@@ -387,8 +394,11 @@ export class Accumulator {
     return lane;
   }
 
-  /** Sends requests while the node's window has room. Partitions that were not served go first next time. */
-  #fillLane(lane: NodeLane, nowMs: number): void {
+  /**
+   * Sends requests while the node's window has room. Partitions that were not served go first next time.
+   * @returns the time until an open batch that was left is due
+   */
+  #fillLane(lane: NodeLane, nowMs: number): number {
     const { candidates } = lane;
     const served: PartitionQueue[] = [];
     while (candidates.length > 0 && lane.window.hasRoom) {
@@ -396,7 +406,13 @@ export class Accumulator {
     }
     for (const queue of candidates) if (!queue.listed) this.#list(queue);
     candidates.length = 0;
-    for (const queue of served) if (queue.hasUnsent && !queue.listed) this.#list(queue);
+    let nextMs = Number.POSITIVE_INFINITY;
+    for (const queue of served) {
+      if (!queue.hasUnsent) continue;
+      if (!queue.listed) this.#list(queue);
+      if (!queue.isFull) nextMs = Math.min(nextMs, this.#pacedWaitMs(lane, queue, nowMs));
+    }
+    return nextMs;
   }
 
   /** Builds a request from the due batches of a node's partitions, up to the size of one frame. */
@@ -409,7 +425,7 @@ export class Accumulator {
       const queue = candidates[0]!;
       const batches: ProducerBatch[] = [];
       while (!queue.isFull) {
-        if (queue.closed.length === 0 && this.#waitMs(queue, nowMs) <= 0) queue.closeOpenBatch();
+        if (queue.closed.length === 0 && this.#pacedWaitMs(lane, queue, nowMs) <= 0) queue.closeOpenBatch();
         const batch = queue.closed[0];
         if (batch === undefined) break;
         const isFirst = parts.length === 0 && batches.length === 0;
@@ -425,7 +441,7 @@ export class Accumulator {
         else batches.push(batch);
       }
       if (batches.length > 0) parts.push(queue.markSent(batches));
-      if (room > 0 || queue.isFull || this.#waitMs(queue, nowMs) > 0) {
+      if (room > 0 || queue.isFull || this.#pacedWaitMs(lane, queue, nowMs) > 0) {
         candidates.shift();
         served.push(queue);
       }
@@ -438,7 +454,10 @@ export class Accumulator {
     const request: Request = { parts, deadlineMs, unsealed: 0 };
     lane.window.add(parts.length);
     lane.outbox.push(request);
+    const nowMs = this.#environment.monotonic();
+    lane.window.pace.noteSent(nowMs);
     for (const part of parts) {
+      part.queue.pace.noteSent(nowMs);
       for (const batch of part.batches) {
         const { sealing } = batch;
         if (sealing === undefined) continue;
@@ -472,8 +491,12 @@ export class Accumulator {
     this.#transport.send(lane.node, sent.map(producePart), timeoutMs).then(
       (results) => {
         invariant(results.length === sent.length, 'a produce reply has another number of parts than its request');
-        lane.window.noteLatency(this.#environment.monotonic() - sentAtMs);
-        for (let i = 0; i < sent.length; i++) this.#settle(sent[i]!, results[i]!.error, results[i]!.baseOffset);
+        const latencyMs = this.#environment.monotonic() - sentAtMs;
+        lane.window.noteLatency(latencyMs);
+        for (const [i, { error, baseOffset }] of results.entries()) {
+          if (error === undefined) sent[i]!.queue.pace.noteCommit(latencyMs);
+          this.#settle(sent[i]!, error, baseOffset);
+        }
         this.#answered(lane, request);
       },
       (error: unknown) => {

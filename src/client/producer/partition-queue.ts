@@ -14,6 +14,7 @@
  * Batches respect the topic's known size limit. If the limit was lowered meanwhile, a refused batch is split and sent again.
  */
 import type { Environment } from '../../system/environment.js';
+import { SendPace } from '../../concurrency/send-pace.js';
 import { invariant, VarveError } from '../../errors/errors.js';
 import type { BatchBuffers } from '../../record/batch-buffers.js';
 import { BatchBuilder } from '../../record/batch-builder.js';
@@ -86,6 +87,8 @@ export class PartitionQueue {
   /** The error with which the last attempt was refused, reported as the cause of a TIMEOUT. */
   lastRefusal: VarveError | undefined;
 
+  readonly pace = new SendPace();
+
   #topicId: string | undefined;
   /** The size at which the open batch is closed. */
   #batchBytes: number;
@@ -125,6 +128,11 @@ export class PartitionQueue {
     // Count from the oldest unanswered batch: later ones, even if answered, push it out of the five that the log
     // remembers.
     return next - oldest.ordinal >= this.#numbers.window;
+  }
+
+  /** @see SendPace.waitMs */
+  paceMs(nowMs: number): number {
+    return this.#numbers === undefined ? 0 : this.pace.waitMs(nowMs, this.#sent.length, this.#numbers.window);
   }
 
   get hasUnsent(): boolean {

@@ -5,6 +5,8 @@
  * Queueing is detected as latency well above the lowest seen, as in TCP Vegas. A node that is merely far away keeps the whole window, and
  * the default window grows with its latency.
  */
+import { SendPace } from '../../concurrency/send-pace.js';
+
 /** No further request is sent to a congested node once this many batches are in flight to it. */
 const CONGESTED_BATCHES = 32;
 const QUEUEING = { factor: 2, ms: 5 };
@@ -15,6 +17,7 @@ const MS_PER_REQUEST = 2;
 const MAX_ADDED_REQUESTS = 27;
 
 export class RequestWindow {
+  readonly pace = new SendPace();
   readonly #maxRequests: number;
   readonly #mayGrow: boolean;
   #requests = 0;
@@ -32,9 +35,17 @@ export class RequestWindow {
     return this.#lowestMs >= DISTANT_MS && this.#lowestMs < Number.POSITIVE_INFINITY ? this.#lowestMs : 0;
   }
 
+  get #size(): number {
+    return this.#maxRequests + (this.#mayGrow ? Math.min(MAX_ADDED_REQUESTS, this.distanceMs / MS_PER_REQUEST) : 0);
+  }
+
+  /** @see SendPace.waitMs */
+  paceMs(nowMs: number): number {
+    return this.pace.waitMs(nowMs, this.#requests, this.#size);
+  }
+
   get hasRoom(): boolean {
-    const added = this.#mayGrow ? Math.min(MAX_ADDED_REQUESTS, this.distanceMs / MS_PER_REQUEST) : 0;
-    return this.#requests < this.#maxRequests + added && (!this.#isCongested || this.#batches < CONGESTED_BATCHES);
+    return this.#requests < this.#size && (!this.#isCongested || this.#batches < CONGESTED_BATCHES);
   }
 
   add(batches: number): void {
@@ -48,6 +59,7 @@ export class RequestWindow {
   }
 
   noteLatency(ms: number): void {
+    this.pace.noteCommit(ms);
     this.#lowestMs = Math.min(this.#lowestMs, ms);
     this.#isCongested = ms > QUEUEING.factor * this.#lowestMs + QUEUEING.ms;
   }
