@@ -35,6 +35,27 @@ export const deletionMutants = [
     killer: singleNode,
   },
   {
+    name: 'step-ages-records',
+    says: 'retention follows a majority of clocks that has stepped forward at once',
+    file: STORE_CLOCK,
+    changes: [['agesAt = Math.min(agesAt, this.#step.before.now);', '']],
+    killer: { files: ['test/cluster/clock/stored-time.test.ts'], test: 'seconds of wrong time' },
+  },
+  {
+    name: 'followers-keep-their-own-time',
+    says: 'a returning leader adds the idle time that its successor has lost, which ends durations early',
+    file: 'src/machine/leader-clock.ts',
+    changes: [['if (!isLeading) this.#anchor = { time: 0, seenAt: 0 };', '']],
+    killer: { workload: 'clocks', seeds: [1, 12] },
+  },
+  {
+    name: 'new-leader-stamps-at-once',
+    says: "a new leader stamps an entry by its own count before it has applied its predecessor's entries",
+    file: 'src/machine/running-machine.ts',
+    changes: [['return this.#until(isSettled, undefined);', 'return undefined;']],
+    killer: { files: ['test/machine/leader-clock.test.ts'], test: 'a command arrives before' },
+  },
+  {
     name: 'uncompared-clock-trusted',
     says: 'a node that has heard no peer takes its own clock for the time of the majority',
     file: 'src/cluster/clock/cluster-clock.ts',

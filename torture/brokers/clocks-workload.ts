@@ -128,20 +128,27 @@ class ClocksWorkload implements Workload {
   async #changeLeaders(checksDates: boolean): Promise<void> {
     const [world, client] = [this.#world, this.#client];
     const { random } = client;
-    let running: Duration[] = [];
-    for (let step = 0; step < 4 && !world.isStopped; step++) {
-      if (random.chance(0.5)) await client.sleep(random.below(10_000));
-      const id = random.pick(world.nodeIds);
-      if (random.chance(0.4)) await this.#restart(id);
-      this.#waitsFor = 'a change of leader';
-      // A transfer that fails leaves a leader too.
-      for (const topic of [TABLE, SHARD_TOPIC]) await this.#admin.transferLeadership(topic, 0, id).catch(ignored);
-      world.count('leader changes');
-      running = await this.#survivors(running);
+    let running = await this.#beginDurations(3000, checksDates);
+    for (let step = 0; step < 2; step++) {
+      // The leaders count this idle time. A successor may not have, and one that has restarted cannot.
+      const former = await this.#retry(() => this.#admin.waitForLeader(TABLE, 0));
+      const successor = random.pick(world.nodeIds.filter((id) => id !== former || world.nodeIds.length === 1));
+      await client.sleep(random.below(8000));
+      if (random.chance(0.5)) await this.#restart(successor);
+      await this.#lead(successor);
       running.push(...(await this.#beginDurations(4000 + random.below(6000), checksDates)));
+      await this.#lead(random.chance(0.7) ? former : random.pick(world.nodeIds));
+      for (let i = 0; i < 4; i++, await client.sleep(500)) running = await this.#survivors(running);
     }
     this.#waitsFor = 'the expiry of keys and messages';
     for (; running.length > 0; await client.sleep(500)) running = await this.#survivors(running);
+  }
+
+  async #lead(id: number): Promise<void> {
+    this.#waitsFor = 'a change of leader';
+    // A transfer that fails leaves a leader too.
+    for (const topic of [TABLE, SHARD_TOPIC]) await this.#admin.transferLeadership(topic, 0, id).catch(ignored);
+    this.#world.count('leader changes');
   }
 
   async #restart(id: number): Promise<void> {
