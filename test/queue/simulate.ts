@@ -6,11 +6,16 @@ export const ALONE = sized(1, 3);
 const QUIET = { queueShards: 1, topics: [], heartbeatMs: 500, electionMs: 2500 };
 
 /** Runs a scenario on an upgraded simulated cluster with one queue shard and few heartbeats. */
-export function simulate(size: number, scenario: (cluster: SimulatedCluster) => Promise<unknown>, options = {}) {
+export function simulate(
+  size: number,
+  scenario: (cluster: SimulatedCluster) => Promise<unknown>,
+  options = {},
+  limitMs?: number,
+) {
   const upgraded = async (cluster: SimulatedCluster) => {
     await cluster.until(() => cluster.nodes.every(({ node }) => node.cluster.view.featureLevel >= 6));
     await scenario(cluster);
   };
   const optionsOf = (id: number) => ({ ...QUIET, ...(typeof options === 'function' ? options(id) : options) });
-  return SimulatedCluster.run(1, upgraded, optionsOf, { size });
+  return SimulatedCluster.run(1, upgraded, optionsOf, { size, limitMs });
 }

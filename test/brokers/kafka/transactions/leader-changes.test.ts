@@ -121,3 +121,29 @@ test('an offline partition does not delay Metadata responses', () =>
     });
     expect(tookMs).toBeLessThan(100);
   }));
+
+test("a transaction has its true age while its coordinator's log is a day ahead", () =>
+  simulate(async (cluster, { send, stateOf }) => {
+    const { leader } = stateOf(TRANSACTION_TOPIC.name, index);
+    const shiftClocks = async (ms: number): Promise<void> => {
+      for (const { machine } of cluster.nodes) machine.wallOffsetMs += ms;
+      await cluster.sleep(2000);
+    };
+    await shiftClocks(86_400_000);
+    const init = { transactionalId, transactionTimeoutMs: 60_000 };
+    const { producerId, producerEpoch } = await send(leader, apis.InitProducerId, 4, init);
+    await shiftClocks(-86_400_000);
+    const startedAt = cluster.client()[1].environment.now();
+    await send(leader, apis.AddPartitionsToTxn, 3, {
+      v3AndBelowTransactionalId: transactionalId,
+      v3AndBelowProducerId: producerId,
+      v3AndBelowProducerEpoch: producerEpoch,
+      v3AndBelowTopics: [{ name: 'orders', partitions: [0] }],
+    });
+    await cluster.sleep(3000);
+    const olderThan = async (durationFilter: number): Promise<number> =>
+      (await send(leader, apis.ListTransactions, 1, { durationFilter })).transactionStates.length;
+    expect([await olderThan(2000), await olderThan(4000)]).toEqual([1, 0]);
+    const described = await send(leader, apis.DescribeTransactions, 0, { transactionalIds: [transactionalId] });
+    expect(Math.abs(described.transactionStates[0].transactionStartTimeMs - startedAt)).toBeLessThan(1000);
+  }));
