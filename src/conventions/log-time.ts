@@ -13,6 +13,8 @@ export type WallTime = number & { readonly clock?: 'wall' };
 
 /** A replica's view of its log's time. It differs between replicas, so nothing that changes the state may read it. */
 export interface MachineClock {
+  /** How far the log's time is ahead of the wall clock; normally 0. */
+  readonly leadMs: number;
   /** The time that an entry would get now. */
   now(): LogTime;
   /** Returns a conversion to the wall clock that keeps a time's distance from the present. Use it for one answer only. */
@@ -25,7 +27,7 @@ export type DateOf = (time: LogTime) => WallTime;
 export const SAME_DATE: DateOf = (time) => time as number;
 
 /** The clock of a machine that is not running, such as one that is replayed from a backup. */
-export const STOPPED_CLOCK: MachineClock = { now: () => logTime(0), converter: () => SAME_DATE };
+export const STOPPED_CLOCK: MachineClock = { leadMs: 0, now: () => logTime(0), converter: () => SAME_DATE };
 
 /** Marks a time that comes from an entry, a snapshot or a timer of the state. */
 export function logTime(time: number): LogTime {

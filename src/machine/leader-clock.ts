@@ -45,7 +45,6 @@ export class LeaderClock implements MachineClock {
     return leadMs < MIN_CONVERTED_LEAD_MS ? SAME_DATE : (time) => time - leadMs;
   }
 
-  /** How far the log's time is ahead of the wall clock; normally 0. */
   get leadMs(): number {
     const wall = this.#environment.now();
     return Math.max(0, Math.floor(this.#extrapolated(wall)) - wall);

@@ -162,7 +162,12 @@ async function openLocal(name: string, options: LinkOptions, warn: (error: Varve
     // Retries end once the store has failed, since a local table has no other replica that could take over.
     const mayRecover = (): boolean => running.ended === undefined && store.failed === undefined;
     const send = sender(name, environment, options, (request, encode) => machine.respond(request, encode), mayRecover);
+    // While the log's time is ahead, the next run counts its downtime from the date of the last append, which only a checkpoint records.
+    // A program may leave its table open. If the checkpoint fails, keys only live longer.
+    const recordDate = (): void => void store.checkpoint().catch(() => {});
+    if (running.clock.leadMs > 0) process.once('beforeExit', recordDate);
     const close = async (): Promise<void> => {
+      process.off('beforeExit', recordDate);
       if (running.isLeading) await machine.beforeClose();
       running.close();
       return store.close();

@@ -1,4 +1,6 @@
 /** The ages and dates of queues and tables, after a wrong clock has left the logs' time a day ahead. */
+import { execFile } from 'node:child_process';
+import { promisify } from 'node:util';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { amqpMachines } from '../../src/exports/amqp.js';
 import { listenHttp } from '../../src/http/main.js';
@@ -123,6 +125,19 @@ test('a local table gives true expiries, in a dump too, and its keys expire betw
   const { stdout } = await varve('table', 'dump', directory);
   expect(Number(/"expiresAt":(\d+)/.exec(stdout)[1])).toSatisfy(isRight);
   expect((await inFolder(directory, (table) => table.getEntry('lock'))).expiresAt).toSatisfy(isRight);
+  setClock(660_000);
+  expect(await inFolder(directory, (table) => table.get('lock'))).toBeUndefined();
+});
+
+test('keys also expire between the runs of a program that leaves its table open', async () => {
+  const setClock = fakeClock();
+  setClock(DAY);
+  const directory = await folderWith((table) => table.put('stamp', 'a'));
+  setClock(0);
+  const program = `
+    const { Table } = await import(${JSON.stringify(new URL('../../dist/src/table/main.js', import.meta.url))});
+    await new Table({ directory: process.argv[1] }).put('lock', 'ada', { ttlMs: 600_000 });`;
+  await promisify(execFile)(process.execPath, ['--input-type=module', '--eval', program, directory]);
   setClock(660_000);
   expect(await inFolder(directory, (table) => table.get('lock'))).toBeUndefined();
 });

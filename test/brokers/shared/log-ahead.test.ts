@@ -7,6 +7,7 @@ import { logTime, type MachineClock } from '../../../src/conventions/log-time.js
 const DAY = 86_400_000;
 const entry = { offset: 0, time: DAY + 1000, version: 1, session: { id: 1, node: 1 }, effect() {} };
 const clockAt = (wall: number): MachineClock => ({
+  leadMs: DAY,
   now: () => logTime(wall + DAY),
   converter: () => (time) => time - DAY,
 });
