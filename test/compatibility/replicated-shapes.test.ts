@@ -36,7 +36,10 @@ test('no replicated command or setting has gained a field without a feature', ()
   const current = replicatedShapes(ROOT, scratch);
   expect(current).toContain('controller.delete-topic.topicId: string');
 
-  const added = current.filter((fact) => !released.has(fact));
+  // A `LogTime` is a plain number in the log: its mark exists only for the compiler.
+  const added = current
+    .map((fact) => fact.replace(/\.clock: "log"$/, ': number'))
+    .filter((fact) => !released.has(fact));
   const advice =
     'Write these only if supports(level, feature), and name that feature in ADDED: see "Adding" in CONTRIBUTING.md';
   const beginnings = Object.keys(ADDED);

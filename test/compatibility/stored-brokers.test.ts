@@ -1,6 +1,7 @@
 /** Queue and broker data stored by each release opens intact and stays usable. */
 import { execFileSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { inspect } from 'node:util';
 import { expect, onTestFinished, test, vi } from 'vitest';
@@ -82,7 +83,11 @@ test.each([
 
   // Set the clock back by more than a test may take, since the half messages fall due after six seconds.
   const first = await start(writtenAt - 180_000, levels[0]);
+  // That puts the logs' time ahead, by which dates would be converted. They are compared as they are stored.
+  const { LeaderClock } = createRequire(import.meta.url)(join(ROOT, 'dist/src/machine/leader-clock.js'));
+  const converter = vi.spyOn(LeaderClock.prototype, 'converter').mockReturnValue((time: number) => time);
   const opened = await readBrokers(first);
+  converter.mockRestore();
   // A clean stop ends the sessions of the brokers' own consumers.
   if (how === 'clean') for (const { stats } of Object.values(state.queues)) delete stats.consumers;
   expect(opened).toMatchObject(state);
