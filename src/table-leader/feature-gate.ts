@@ -4,14 +4,15 @@ import type { RunningMachine } from '../machine/running-machine.js';
 import { keyOf } from '../table-state/key-map.js';
 import { lastLinkOf, orderBaseOf } from '../table-state/order-keys.js';
 import { type Call, needsLevel9 } from '../table-state/table-calls.js';
-import {
-  COMMAND_FEATURES,
-  needsLevel,
-  newestFeatureOf,
-  type TableFeature,
-  VERSIONS,
-} from '../table-state/table-features.js';
+import { needsLevel, newestFeatureOf, type TableFeature, VERSIONS } from '../table-state/table-features.js';
 import type { TableCommand, TableState } from '../table-state/table-state.js';
+
+const COMMAND_FEATURES: Readonly<Record<TableCommand[0], TableFeature>> = {
+  calls: 'tables',
+  copy: 'tables',
+  tick: 'tables',
+  forget: 'table-purges',
+};
 
 export interface GateHost {
   readonly name: string;

@@ -13,7 +13,6 @@ import {
   type Request,
   STREAMS_VERSION,
 } from './table-calls.js';
-import type { TableCommand } from './table-state.js';
 
 /** The machine version that puts each feature into effect. */
 export const VERSIONS = {
@@ -51,13 +50,6 @@ const CALL_FEATURES: Readonly<Record<Call[0], TableFeature>> = {
   commit: 'large-table-batches',
   append: 'table-streams',
   trim: 'table-streams',
-};
-
-export const COMMAND_FEATURES: Readonly<Record<TableCommand[0], TableFeature>> = {
-  calls: 'tables',
-  copy: 'tables',
-  tick: 'tables',
-  forget: 'table-purges',
 };
 
 export function featureOf([kind, , , , , , isOrdered]: Call): TableFeature {
