@@ -43,6 +43,13 @@ export const storeMutants = [
     killer: { files: ['test/store/simulated/exhaustion.test.ts'], test: 'keeps opening' },
   },
   {
+    name: 'shared-journal-file-reused',
+    says: 'the journal overwrites a file whose blocks a copy shares, so a full disk fails the store',
+    file: 'src/disk/journal-files.ts',
+    changes: [['if (!file.isShared) return file;', 'if (file) return file;']],
+    killer: { files: ['test/store/simulated/exhaustion.test.ts'], test: 'shares its blocks' },
+  },
+  {
     name: 'acknowledged-before-sync',
     says: 'the journal reports its groups durable without syncing them',
     file: 'native/src/journal/journal.cc',

@@ -1,10 +1,11 @@
 // Real volumes on which the reported free space misleads. simulated/exhaustion.test.ts has more cases of each kind.
 import { execFileSync } from 'node:child_process';
-import { mkdirSync, statfsSync, writeFileSync } from 'node:fs';
+import { mkdirSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import type { Log } from '../../src/log/log.js';
 import { openStore } from '../../src/store/store.js';
+import { Table } from '../../src/table/main.js';
 import { fill, noExt4, noSmallDisk, noXfs, smallDisk, smallExt4, smallXfs } from '../disk/small-disk.js';
 import { requireAddon } from '../requirements.js';
 
@@ -18,6 +19,13 @@ async function storeOn(root: string): Promise<string> {
   const log = await store.openLog('t', 0, OPTIONS);
   for (let i = 0; i < 90; i++) await log.append([{ value: Buffer.alloc(100_001, 1) }]);
   return path;
+}
+
+function takeInodes(root: string): void {
+  mkdirSync(join(root, 'others'));
+  expect(() => {
+    for (let i = 0; ; i++) writeFileSync(join(root, 'others', `${i}`), '');
+  }).toThrow('ENOSPC');
 }
 
 async function refusalOf(log: Log, bytes: number): Promise<unknown> {
@@ -35,16 +43,29 @@ test.skipIf(noSmallDisk)(
     execFileSync('mount', ['-o', 'remount,nr_inodes=100', root]);
     await using store = await openStore(await storeOn(root));
     const log = await store.openLog('t', 0, OPTIONS);
-    mkdirSync(join(root, 'others'));
-    expect(() => {
-      for (let i = 0; ; i++) writeFileSync(join(root, 'others', `${i}`), '');
-    }).toThrow('ENOSPC');
+    takeInodes(root);
     expect(await refusalOf(log, 1000)).toMatchObject({ code: 'DISK_FULL', message: expect.stringMatching(/inodes/) });
     await log.deleteBefore(90);
     await store.whenSpace();
     await log.append([{ value: 'v' }]);
   },
 );
+
+test.skipIf(noSmallDisk)('without free inodes, a table refuses puts with that reason, and deletes keys', async () => {
+  const root = await smallDisk(256 * MIB);
+  execFileSync('mount', ['-o', 'remount,nr_inodes=100', root]);
+  await using table = new Table({ directory: join(root, 'table') });
+  await table.put('first', 'v');
+  takeInodes(root);
+  let count = 0;
+  const put = async (): Promise<unknown> => {
+    for (; ; count++) await table.put(`key${count}`, 'x'.repeat(10_000));
+  };
+  await expect(put()).rejects.toMatchObject({ code: 'DISK_FULL', message: expect.stringMatching(/inodes/) });
+  for (let i = 0; i < count; i++) await table.del(`key${i}`);
+  rmSync(join(root, 'others'), { recursive: true });
+  await expect.poll(() => table.put('last', 'x'.repeat(10_000)).then(() => 'stored')).toBe('stored');
+});
 
 test.skipIf(noExt4)('root resumes after a deletion, although ext4 still reports no free space', async () => {
   const root = await smallExt4(64 * MIB, 40);

@@ -306,6 +306,23 @@ describe.each(['ext4', 'xfs'])('on %s without free inodes', (type) => {
       { storedMib: 8, options: { directFlushBytes: 0 }, logOptions: { segmentBytes: 2 * MIB } },
     ));
 
+  test.each(['close', 'process', 'power'])('a store that has refused appends opens after a %s, and deletes', (how) =>
+    simulate(
+      type,
+      async (host) => {
+        host.takeInodes();
+        await host.fill(16_000);
+        if (how === 'close') await codeOf(host.store.close());
+        await host.stop(how === 'close' ? 'process' : how);
+        host.takeInodes();
+        await host.open();
+        await host.expectReadable();
+        await host.expectRemedy();
+      },
+      { storedMib: 8, ...SMALL_SEGMENTS },
+    ),
+  );
+
   test('a store that was closed opens, so that records can be deleted', () =>
     simulate(
       type,
