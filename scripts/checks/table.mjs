@@ -752,6 +752,11 @@ const REAL_PROCESSES = tier(
       run: 'node test/stalls/run.mjs',
     },
     {
+      name: 'pauses',
+      about: 'a node that pauses for less than its session timeout keeps its clients, and a dead one loses them',
+      run: 'node test/stalls/pauses.mjs',
+    },
+    {
       name: 'self-healing',
       about: 'five processes under load lose a disk and a node, and one disk fills',
       run: 'node test/deploy/self-healing.mjs',

@@ -10,6 +10,7 @@ import { SHARD_KIND } from '../queue/shard-reader.js';
 import { serveClients } from '../queue/service/serve-clients.js';
 import { queueMachines } from '../queue/open.js';
 import { advertisedAddress, listenersOf, resolveListenerOptions } from '../listener/options.js';
+import { resolveMachineKinds } from '../cluster/machine-factories.js';
 import { Node } from '../cluster/node/node.js';
 import type { NodeEvent } from '../diagnostics/node-event.js';
 import { type NodeOptions, resolveListeners, resolveNodeOptions } from '../cluster/node-options.js';
@@ -18,7 +19,7 @@ import { VarveError } from '../errors/errors.js';
 import { MetricsServer } from '../metrics/metrics-server.js';
 import { argument } from '../input/argument.js';
 import { shellWord } from '../input/terminal-text.js';
-import type { BrokerRow, RunningListener } from './brokers/table.js';
+import type { BrokerRow, LoadedBroker, RunningListener } from './brokers/table.js';
 import { canStopCommand } from './can-stop-command.js';
 import { readConfigFile } from './config-file.js';
 import { checkDataAccess, keepingOwner } from './data-ownership.js';
@@ -126,6 +127,15 @@ export async function checkBrokers(node: Node['options'], { brokers }: NodeSetti
   }
 }
 
+function withSessionTimeout(
+  machines: LoadedBroker['machines'],
+  sessionTimeoutMs: number | undefined,
+): LoadedBroker['machines'] {
+  if (sessionTimeoutMs === undefined) return machines;
+  const kinds = Object.entries(resolveMachineKinds(machines));
+  return Object.fromEntries(kinds.map(([name, kind]) => [name, { ...kind, sessionTimeoutMs }]));
+}
+
 /**
  * Starts the node, then its brokers and its metrics port.
  * @returns the brokers' listeners and the metrics port, by name
@@ -133,13 +143,14 @@ export async function checkBrokers(node: Node['options'], { brokers }: NodeSetti
  */
 async function start(
   options: NodeOptions,
-  { brokers, metricsListen }: NodeSettings,
+  { brokers, metricsListen, sessionTimeoutMs }: NodeSettings,
   dev: DevLink | undefined,
 ): Promise<{ node: Node; listeners: Map<string, RunningListener> }> {
   checkDataAccess(options.dataDirectory);
   const loaded = await Promise.all(brokers.map(({ row }) => row.load()));
   const machines = Object.assign({}, ...loaded.map((broker) => broker.machines));
-  const node = await Node.start({ ...options, machines: { ...queueMachines(), ...machines } });
+  const all = withSessionTimeout({ ...queueMachines(), ...machines }, sessionTimeoutMs);
+  const node = await Node.start({ ...options, machines: all });
   // A listener that has queues opens them itself. Otherwise they come with AMQP's routing, which policies and dead letters may need.
   if (!(SHARD_KIND in machines))
     serveClients(node, async () => (await import('../exchange/open.js')).routerOf(node)).openOnDemand();

@@ -115,6 +115,9 @@ const LOGIN_KIND: (typeof KINDS)[SettingKind] = [
   { parse: (text) => (/^\s*p/i.test(text) ? parseChoice(text, ['password']) : parseBoolean(text)) },
 ];
 
+/** A node gives up its own calls after 30 s, and its sessions with them, so a longer timeout would not save its clients. */
+const SESSION_TIMEOUT_RANGE_MS: Bounds = [1000, 30_000];
+
 const LISTENERS = [...BROKERS, HTTP_LISTENER];
 
 export function brokerSettings({ name, clients, settings }: BrokerRow): Setting[] {
@@ -240,6 +243,12 @@ export const SETTINGS: readonly Setting[] = [
     flag: '--election-ms <duration>',
     help: 'election timeout; each follower waits one to two times this long (default: 1s)',
     ...duration(),
+  },
+  {
+    key: 'sessionTimeoutMs',
+    flag: '--session-timeout-ms <duration>',
+    help: "how long a node may be silent before its listeners' clients count as gone, from 1s to 30s (default: 5s; 10s for RocketMQ's group members)",
+    ...duration(SESSION_TIMEOUT_RANGE_MS),
   },
   {
     key: 'uncleanRecovery',
@@ -438,6 +447,8 @@ export interface NodeSettings {
   readonly node: NodeOptions;
   readonly logLevel: LogLevel;
   readonly metricsListen: Address | undefined;
+  /** Replaces the session timeout of every listener's state machines. */
+  readonly sessionTimeoutMs: number | undefined;
   readonly brokers: readonly { readonly row: BrokerRow; readonly options: ListenerOptions }[];
 }
 
@@ -488,6 +499,7 @@ export function nodeSettings(values: ReadonlyMap<string, unknown>, own: readonly
     node,
     logLevel: (values.get('logLevel') as LogLevel | undefined) ?? 'info',
     metricsListen: values.get('metricsListen') as Address | undefined,
+    sessionTimeoutMs: values.get('sessionTimeoutMs') as number | undefined,
     brokers: [...own, ...LISTENERS].flatMap((row) => {
       const given = section(row.name, values);
       return Object.keys(given).length === 0 ? [] : { row, options: listenerOptions(row.name, given) };

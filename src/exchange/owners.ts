@@ -7,10 +7,12 @@
  */
 import type { Channel, Environment, Node } from '../main.js';
 import { openQueues, type Queue, type Topology } from '../queue/main.js';
+import { SHARD_KIND } from '../queue/shard-reader.js';
 import { declaringNodeOf } from './routing/queue-declaration.js';
 
 const POLL_MS = 50;
-const WAIT_MS = 30_000;
+/** How long a declaration waits beyond the time for which the cluster keeps a silent node's queues. It covers elections. */
+const EXTRA_WAIT_MS = 25_000;
 
 const instances = new WeakMap<Node, Owners>();
 
@@ -20,10 +22,12 @@ export class Owners {
   readonly open = new Set<string>();
   readonly #channel: Channel<string, boolean>;
   readonly #environment: Environment;
+  readonly #waitMs: number;
 
   private constructor(node: Node) {
     this.nodeId = node.options.nodeId;
     this.#environment = node.environment;
+    this.#waitMs = node.options.machines[SHARD_KIND]!.sessionTimeoutMs! + EXTRA_WAIT_MS;
     this.#channel = node.channel('amqp-owners');
     this.#channel.serve(async (owner) => {
       // After a stall, this node may not have noticed yet that the owner's socket is closed. So it answers only after it has released its
@@ -39,13 +43,17 @@ export class Owners {
     return instances.get(node)!;
   }
 
-  /** Resolves when the queue is deleted, when its owner is known to be open, or after 30 s. */
+  /** Resolves when the queue is deleted, when its owner is known to be open, or after `#waitMs`. */
   async whenDecided(queue: Queue, topology: Topology): Promise<void> {
     const node = declaringNodeOf(queue);
     if (node === undefined) return;
     let answer = undefined as boolean | 'pending' | undefined;
     // A node that is cut off does not answer, so also poll for the queue's deletion while waiting.
-    for (let waitedMs = 0; answer !== true && waitedMs < WAIT_MS && topology.queueById(queue.id); waitedMs += POLL_MS) {
+    for (
+      let waitedMs = 0;
+      answer !== true && waitedMs < this.#waitMs && topology.queueById(queue.id);
+      waitedMs += POLL_MS
+    ) {
       if (answer === undefined) {
         answer = 'pending';
         void this.#channel

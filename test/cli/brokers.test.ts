@@ -36,6 +36,7 @@ test.each([
   ['kafka: { listen: "a:1", tls: { caFile: a } }', 'requires both --kafka-tls-cert-file and --kafka-tls-key-file'],
   ['kafka: { listen: "a:1", plaintext: true, tls: { certFile: a, keyFile: b } }', '--kafka-plaintext contradicts'],
   ['kafka: { tls: { certfile: a } }', 'node.yaml:5: unknown setting "kafka.tls.certfile"; did you mean "certFile"'],
+  ['sessionTimeoutMs: 31s', 'node.yaml:5: sessionTimeoutMs: invalid duration "31s"'],
   ['kafka: 9092', 'node.yaml:5: kafka must be a mapping'],
 ])('the broker configuration %s is refused', (text, message) => {
   expect(() => brokersOf(text)).toThrow(message);

@@ -2,6 +2,7 @@
 import { isTransient, Pacer, qualifyName, type VarveError } from '../../main.js';
 import type { Broker } from './broker.js';
 import type { MqttMachine, PendingWill } from './machine.js';
+import { MACHINE_KIND } from './machine-topic.js';
 import { unpack } from './messages.js';
 import { MqttError } from './packets.js';
 import { EXCHANGE } from './topics.js';
@@ -10,8 +11,6 @@ const IDLE_MS = 500;
 /** The interval for deleting queues that a former leader left behind, or that were declared just after their session had ended. */
 const SWEEP_MS = 10_000;
 const AT_ONCE = 256;
-/** How long a directly delivered will waits for the receiving node. A node silent for longer loses its clients. */
-const RELAY_MS = 5000;
 
 export function runDuties(broker: Broker): void {
   const { environment } = broker.node;
@@ -99,7 +98,9 @@ async function publishWill(broker: Broker, will: PendingWill, pacer: Pacer): Pro
       // The client's next message may come through another node, and must not overtake its will.
       const relayed = nodes.flatMap((node) => broker.direct.relay.whenAnswered(node) ?? []);
       await broker.store(routed);
-      if (relayed.length > 0) await Promise.race([Promise.all(relayed), broker.pause(RELAY_MS)]);
+      // A receiving node that is silent for longer loses its clients.
+      const silenceMs = broker.node.options.machines[MACHINE_KIND]!.sessionTimeoutMs!;
+      if (relayed.length > 0) await Promise.race([Promise.all(relayed), broker.pause(silenceMs)]);
     } catch (error) {
       // An invalid or denied will is dropped: it would be refused forever, and keep the wills of other clients waiting.
       if (!['INVALID_ARGUMENT', 'NOT_AUTHORIZED'].includes((error as VarveError).code)) throw error;
