@@ -815,6 +815,12 @@ const REAL_PROCESSES = tier(
       run: [...againstBoth('amqp'), 'node test/clients/amqp/failover.mjs'],
     },
     {
+      name: 'amqp:prefetch',
+      about: 'Celery and Nameko keep as many workers busy as on RabbitMQ, while their pools and connections change',
+      run: 'node test/clients/amqp/prefetch.mjs',
+      needs: ['python3', 'micromamba'],
+    },
+    {
       name: 'other-clients',
       about: 'every client of the other protocols',
       run: ['activemq', 'mqtt', 'rocketmq', 'rocketmq-grpc', 'streams'].map(

@@ -239,39 +239,46 @@ test.each([{}, QUORUM])(
   },
 );
 
-test.each([
-  ['amqplib', 1],
-  ['py-amqp', 3],
-])(
-  'a later prefetch spares the running consumers of %s, unless it rises as Celery raises it',
-  async (product, expected) => {
-    const session = newSession();
-    const connection = await session.connect({}, { clientProperties: { product } });
-    const channel = await session.channel({ connection });
-    const queue = await declare(channel, `scheduled-${product}`);
-    const held = async () => (await stats(queue)).unacknowledged;
-    await fill(channel, queue, ...'abcdef');
-    await channel.prefetch(1);
-    const consumer = await subscribe(channel, queue);
-    await consumer.take(1);
-    await channel.prefetch(100);
+/** A channel of a client that calls itself `product`, with a consumer on each of two full queues. */
+async function withTwoConsumers(product: string, name: string, prefetch: number) {
+  const session = newSession();
+  const channel = await session.channel({ connection: await session.connect({}, { clientProperties: { product } }) });
+  const queues = await Promise.all(['a', 'b'].map((each) => declare(channel, `${name}-${product}-${each}`)));
+  await channel.prefetch(prefetch);
+  for (const queue of queues) {
+    await fill(channel, queue, ...'abcdefghijklmnop');
+    await (await subscribe(channel, queue)).take(prefetch);
+  }
+  const expectEachToHold = async (count: number) => {
     await hurry(2500, new Promise((resolve) => environment.after(2000, resolve)));
-    await channel.checkQueue(queue);
-    expect(await held()).toBe(1);
+    const held = () => Promise.all(queues.map(async (queue) => (await stats(queue)).unacknowledged));
+    await expect.poll(held).toEqual([count, count]);
+  };
+  return { channel, expectEachToHold };
+}
 
-    await channel.prefetch(1);
-    for (const prefetch of [2, 3]) {
-      await channel.prefetch(prefetch);
-      if (prefetch <= expected) await consumer.take(1);
-    }
-    await channel.checkQueue(queue);
-    expect(await held()).toBe(expected);
-    await channel.prefetch(1);
-    channel.ackAll();
-    await consumer.take(1);
-    expect(await held()).toBe(1);
-  },
-);
+test.each([
+  ['amqplib', [2, 2, 2]],
+  ['py-amqp', [3, 12, 1]],
+])('a later prefetch changes each running consumer only for py-amqp: %s', async (product, expected) => {
+  const { channel, expectEachToHold } = await withTwoConsumers(product, 'changed', 2);
+  await channel.prefetch(3);
+  await expectEachToHold(expected[0]);
+  // This step is larger than the number of held messages.
+  await channel.prefetch(12);
+  await expectEachToHold(expected[1]);
+  await channel.prefetch(1);
+  await channel.recover();
+  await expectEachToHold(expected[2]);
+});
+
+test("py-amqp's lower prefetch for a new consumer does not stay with the older ones", async () => {
+  const { channel, expectEachToHold } = await withTwoConsumers('py-amqp', 'batches', 4);
+  await channel.prefetch(1);
+  await subscribe(channel, await declare(channel, 'one-at-a-time'));
+  await channel.recover();
+  await expectEachToHold(4);
+});
 
 test('a listener that closes does not use up the delivery limit of the messages that its clients hold', async () => {
   const listener = await listenAmqp(cluster.nodes[0], { guest: true });

@@ -204,9 +204,9 @@ export default [
   },
   {
     difference:
-      'py-amqp can raise the prefetch of running consumers, in steps of at most their unacknowledged messages',
+      "py-amqp's `basic.qos` also changes the prefetch of each running consumer, as Celery expects of other brokers",
     notice:
-      'A Celery worker does not stall behind scheduled tasks, for each of which it raises its prefetch by one. Consumers never get fewer messages than they started with',
+      'A Celery worker does not stall behind scheduled tasks, and follows the size of its pool. The limit holds for each of its queues. When another consumer starts on the channel, none keeps a lower limit than it started with',
   },
   {
     difference: 'A channel at its global prefetch may hold back a message of another of its queues',

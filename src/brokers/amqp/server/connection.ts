@@ -76,7 +76,7 @@ export class AmqpConnection implements FrameHandler {
   /** Whether the broker has closed the connection through no fault of the client, so that its deliveries have not failed. */
   isInterrupted = false;
   /**
-   * Whether the client is py-amqp, Celery's library. Its `basic.qos` can also raise the prefetch of running consumers: see consumers.ts.
+   * Whether the client is py-amqp, Celery's library. Its `basic.qos` also changes the prefetch of running consumers: see consumers.ts.
    */
   isPyAmqp = false;
   readonly #broker: AmqpBroker;

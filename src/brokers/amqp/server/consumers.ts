@@ -6,10 +6,10 @@
  * channel has room again, the consumer that yielded first is served first; otherwise consumers that still have messages
  * would starve it.
  *
- * As in RabbitMQ, a prefetch limit without the global flag applies only to consumers that start later. Celery needs an exception. It keeps
- * each scheduled task unacknowledged, raises its prefetch by one for each, and stalls if the increase has no effect. It sets the global
- * flag only if the broker calls itself RabbitMQ, and expects any other broker to apply the change to running consumers. So if the client is
- * py-amqp (Celery's library), and the increase is at most the channel's unsettled deliveries, running consumers get the new limit too.
+ * As in RabbitMQ, a prefetch limit without the global flag applies only to consumers that start later. py-amqp, Celery's library, is the
+ * exception. Unless the broker calls itself RabbitMQ, Celery assumes the specification: that every such limit changes the running
+ * consumers. So for py-amqp it becomes the own limit of each of them. One limit for the whole channel would deadlock Nameko, whose
+ * replies would wait behind its requests.
  */
 import { ANONYMOUS_CLIENT } from '../../../queue/contract/remote-client.js';
 import { SequenceMap } from '../../../queue/contract/sequence-map.js';
@@ -48,7 +48,9 @@ interface Consumer {
   readonly name: string;
   readonly queue: Queue;
   readonly noAck: boolean;
-  readonly prefetch: number;
+  readonly firstPrefetch: number;
+  /** Only py-amqp can make this differ from `firstPrefetch`. */
+  prefetch: number;
   readonly subscription: QueueConsumer;
   /** The delivery state; 'limited' means paused by the channel's prefetch limit. */
   flow: 'running' | 'stopped' | 'limited';
@@ -65,8 +67,6 @@ export class Consumers {
   /** The prefetch limit of consumers that start from now on; 0 means no limit. */
   #consumerPrefetch = 0;
   #channelPrefetch = 0;
-  /** The prefetch to which Celery has raised its running consumers, or 0. A consumer that started with a higher one keeps that. */
-  #raisedPrefetch = 0;
   #pushedCount = 0;
   #lastSettlement: Promise<unknown> | undefined;
   #reply: ReplyConsumer | undefined;
@@ -90,7 +90,7 @@ export class Consumers {
     const shared = global ? prefetchCount : 0;
     if (shared === this.#channelPrefetch) return;
     this.#channelPrefetch = shared;
-    this.#sendPrefetches();
+    this.#changePrefetches(({ prefetch }) => prefetch);
     this.updateFlow();
   }
 
@@ -128,7 +128,19 @@ export class Consumers {
       if (!hasCode(error, 'QUEUE_IN_USE')) throw error;
       throw new AmqpError('ACCESS_REFUSED', `${where} in exclusive use`);
     });
-    this.#consumers.set(tag, { tag, name, queue, noAck, prefetch, subscription, flow: 'running' });
+    // A program that lowers the limit and then consumes may have meant only the new consumer, as on RabbitMQ. An older one that collects
+    // a batch before it acknowledges would stall, so it gets its own limit back.
+    if (this.#channel.connection.isPyAmqp) this.#changePrefetches((each) => larger(each.firstPrefetch, each.prefetch));
+    this.#consumers.set(tag, {
+      tag,
+      name,
+      queue,
+      noAck,
+      firstPrefetch: prefetch,
+      prefetch,
+      subscription,
+      flow: 'running',
+    });
     this.#channel.connection.allowance.countConsumers(1);
     if (!request.noWait) this.#channel.send('basic.consume-ok', { consumerTag: tag });
     this.updateFlow();
@@ -243,20 +255,15 @@ export class Consumers {
   }
 
   #setConsumerPrefetch(prefetch: number): void {
-    const increase = prefetch - this.#consumerPrefetch;
     this.#consumerPrefetch = prefetch;
-    const isForHeldTasks = this.#channel.connection.isPyAmqp && increase > 0 && increase <= this.#pushedCount;
-    const raised = isForHeldTasks ? prefetch : Math.min(this.#raisedPrefetch, prefetch || Infinity);
-    if (raised === this.#raisedPrefetch) return;
-    this.#raisedPrefetch = raised;
-    this.#sendPrefetches();
+    if (this.#channel.connection.isPyAmqp) this.#changePrefetches(() => prefetch);
   }
 
-  #sendPrefetches(): void {
+  #changePrefetches(prefetchOf: (consumer: Consumer) => number): void {
     this.#count(4 * this.#consumers.size);
-    for (const { noAck, prefetch, subscription } of this.#consumers.values()) {
-      const larger = prefetch === 0 ? 0 : Math.max(prefetch, this.#raisedPrefetch);
-      if (!noAck) subscription.setPrefetch(this.#limit(larger));
+    for (const consumer of this.#consumers.values()) {
+      consumer.prefetch = prefetchOf(consumer);
+      if (!consumer.noAck) consumer.subscription.setPrefetch(this.#limit(consumer.prefetch));
     }
   }
 
@@ -437,6 +444,11 @@ function priorityOf(args: Table, where: string): number {
   const priority = field === undefined ? 0 : field.integer;
   if (priority === undefined) throw refuse('x-priority', `expected an integer, got ${field!.typeName}`);
   return priority;
+}
+
+/** The larger of two prefetch limits, where 0 means none. */
+function larger(a: number, b: number): number {
+  return a === 0 || b === 0 ? 0 : Math.max(a, b);
 }
 
 function isQuorum(queue: Queue): boolean {
