@@ -6,6 +6,7 @@
  */
 
 import { callSafely } from '../../diagnostics/callback-errors.js';
+import { hostNames } from '../../system/host-names.js';
 import { optionsAtCall } from '../../system/options-at-call.js';
 import type { FullBrokerSecurity } from '../../access/broker-security.js';
 import { checkCallback, checkOptionNames } from '../../errors/arguments.js';
@@ -149,6 +150,12 @@ export class Node {
   /** Dials other nodes with this node's current certificate. @internal */
   get peerTransport(): Pick<Transport, 'connect'> {
     return this.#core.nodeSecurity.transport;
+  }
+
+  /** The IP addresses of a host name, as this node finds them for its connections; none if the lookup fails. @internal */
+  async resolveHost(host: string): Promise<string[]> {
+    const answer = await hostNames.resolve(host);
+    return Array.isArray(answer) ? answer.map(({ address }) => address) : [];
   }
 
   /** @see SharedPort.reserve @internal */

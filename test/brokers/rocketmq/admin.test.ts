@@ -5,7 +5,7 @@ import { listenRocketmq, type RocketmqListener, rocketmqMachines } from '../../.
 import { BROKER_SAFETY_LEVEL, type Node, retry } from '../../../src/main.js';
 import { openQueues, timerQueue } from '../../../src/queue/main.js';
 import { TestCluster, until } from '../../cluster/harness.js';
-import { type Frame, messagesIn, sendFields, TestClient } from './client.js';
+import { type Frame, jsonFrame, messagesIn, sendFields, TestClient } from './client.js';
 
 let cluster: TestCluster;
 let node: Node;
@@ -159,6 +159,42 @@ test('clients get the routes and fields that message tracing needs', async () =>
   expect((await client.call(105, { topic: 'RMQ_SYS_TRACE_TOPIC' })).code).toBe(0);
   expect((await client.send('traced', 'x')).extFields.TRACE_ON).toBe('true');
   expect((await client.read('traced', 1))[0]!.properties.MSG_REGION).toBe('DefaultRegion');
+});
+
+test('a message keeps its delay level, and a timer that has run out does not hold it again', () => {
+  const broker = { node: { environment: { now: () => 1000 } }, settings: { delayLevelsMs: [10, 20] } } as never;
+  const level = new Map(Object.entries({ DELAY: '3', TIMER_DELAY_SEC: '5' }));
+  expect([takeDelay(level, broker), [...level]]).toEqual([20, [['DELAY', '2']]]);
+  const timer = new Map([['TIMER_DELAY_SEC', '5']]);
+  expect([takeDelay(timer, broker), takeDelay(timer, broker), timer.get('TIMER_DELAY_SEC')]).toEqual([5000, 0, '5']);
+  expect(takeDelay(timer.set('TIMER_DELAY_SEC', '6'), broker)).toBe(6000);
+  expect(takeDelay(timer.set('TIMER_DELIVER_MS', '9000'), broker)).toBe(8000);
+});
+
+test('a message is resent to a consumer, and figures are shown, only to a client with the rights for them', async () => {
+  const [client, limited] = [new TestClient(listener.port), new TestClient(listener.port, ['limited', 'secret'])];
+  const { msgId } = (await client.send('resent', 'again')).extFields;
+  await client.heartbeat('worker', 'shared');
+  const resend = { consumerGroup: 'shared', clientId: 'worker', msgId: msgId! };
+  const rate = { statsName: 'TOPIC_PUT_NUMS', statsKey: 'resent' };
+  const codes = async (...requests: Promise<Frame>[]) => (await Promise.all(requests)).map(({ code }) => code);
+  expect(await codes(limited.call(309, resend), limited.call(315, rate))).toEqual([16, 16]);
+  expect(
+    await codes(
+      client.call(309, { ...resend, msgId: 'x' }),
+      client.call(309, { ...resend, clientId: 'absent' }),
+      client.call(315, rate),
+      client.call(315, { ...rate, statsKey: 'idle' }),
+      client.call(315, { ...rate, statsName: 'GROUP_GET_LATENCY' }),
+    ),
+  ).toEqual([29, 1, 0, 1, 3]);
+
+  const answer = client.call(309, resend);
+  await until('the consumer is asked', () => client.notices.some(({ code }) => code === 309));
+  const { opaque, body } = client.notices.find(({ code }) => code === 309)!;
+  expect(messagesIn(body)).toMatchObject([{ topic: 'resent', text: 'again' }]);
+  client.socket.write(jsonFrame({ code: 0, opaque, flag: 1 }, Buffer.from('{"consumeResult":"CR_SUCCESS"}')));
+  expect(json(await answer)).toEqual({ consumeResult: 'CR_SUCCESS' });
 });
 
 test('a message with a delivery date is refused until the node has compared its clock with a majority', () => {

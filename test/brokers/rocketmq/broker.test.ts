@@ -144,7 +144,15 @@ test("other clients' records become messages, without aborted ones and without h
   await partition.append(builder.finish());
   const messages = await client.read(topic, 100);
   expect(messages[0]).toMatchObject({ text: '', offset: 2, storedAt: 7 });
-  expect(messages[0]!.properties).toEqual({ KEYS: 'key', text: 'a', UNIQ_KEY: expect.stringMatching(/^[\dA-F]{32}$/) });
+  expect(messages[0]!.properties).toEqual({
+    CLUSTER: 'DefaultCluster',
+    MSG_REGION: 'DefaultRegion',
+    TRACE_ON: 'true',
+    WAIT: 'true',
+    KEYS: 'key',
+    text: 'a',
+    UNIQ_KEY: expect.stringMatching(/^[\dA-F]{32}$/),
+  });
   expect(texts(messages).slice(1)).toEqual(Array.from({ length: 99 }, (_, i) => `${i + 1}`));
   expect(new Set(messages.map(({ properties }) => properties.UNIQ_KEY)).size).toBe(100);
 });

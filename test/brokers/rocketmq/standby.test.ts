@@ -49,6 +49,22 @@ test('in a route, only the broker "varve" is readable, and the standby brokers w
   expect((await clients[0].read('orders', 3)).map(({ text }) => text)).toEqual(['0', '1', '2']);
 });
 
+test("every node gives a message the same id and store host, which the cluster's list calls varve", async () => {
+  const clients = await connectRouted();
+  const { msgId } = (await clients[2].send('orders', 'tracked', { KEYS: 'tracked' }, { e: 1 })).extFields;
+  const [host, offset] = [msgId!.slice(0, 16), BigInt(`0x${msgId!.slice(16)}`).toString()];
+  expect(Number.parseInt(host.slice(8), 16)).toBe(portOf(1));
+  const storeHostIn = ({ body }: { body: Buffer }) => body.toString('hex', 64, 72).toUpperCase();
+  const query = { topic: 'orders', key: 'tracked', maxNum: 1, beginTimestamp: 0, endTimestamp: 2 ** 52 };
+  const found = await Promise.all(clients.map((client) => client.call(12, query)));
+  expect(found.filter(({ code }) => code === 0).map(storeHostIn)).toEqual([host]);
+  for (const client of clients) {
+    expect(storeHostIn(await client.call(33, { offset }))).toBe(host);
+    expect(storeHostIn(await client.pull('orders', 0, { queueId: 1 }))).toBe(host);
+    expect(`${(await client.call(106)).body}`).toContain(`"varve":{"brokerAddrs":{0:"127.0.0.1:${portOf(1)}"}`);
+  }
+});
+
 test('a consumer is a member until its last connection ends, and its heartbeats cause no rebalance', async () => {
   const clients = await connectRouted();
   const watcher = new TestClient(portOf(1));

@@ -9,6 +9,7 @@ import org.apache.rocketmq.client.consumer.listener.*;
 import org.apache.rocketmq.client.producer.*;
 import org.apache.rocketmq.client.utils.MessageUtil;
 import org.apache.rocketmq.common.message.*;
+import org.apache.rocketmq.tools.admin.DefaultMQAdminExt;
 import org.apache.rocketmq.tools.command.MQAdminStartup;
 
 /** The everyday commands of mqadmin, and the Java client's request-reply, queries and message trace. */
@@ -18,6 +19,7 @@ public class Operations {
   static final PrintStream results = System.out;
   static final PrintStream log = System.err;
   static final String CLUSTER = "-c DefaultCluster";
+  static final Set<String> tracks = new TreeSet<>();
   static String nameServers;
 
   public static void main(String[] args) {
@@ -86,6 +88,15 @@ public class Operations {
     show("consumerConnection" + g, "(JAVA \\S* +V\\w+|tag \\|\\| request|CONSUME_\\w+|CLUSTERING)");
     show("consumerStatus -i " + consumer.buildMQClientId() + g, "(PROP_CONSUME_TYPE) *: (\\w+)");
     show("producerConnection" + g + "-producer" + t, "(JAVA)");
+    for (String asked : nameServers.split(";")) track(asked, topic, sent);
+    results.println("tracks: " + tracks);
+    received.clear();
+    var admin = startAdmin(nameServers);
+    var result = admin.consumeMessageDirectly(group, consumer.buildMQClientId(), topic, sent.get(3).getMsgId());
+    results.println("resent: " + result.getConsumeResult() + " " + received);
+    show("getBrokerConfig " + CLUSTER, "(?m)^(brokerClusterName|transactionCheckMax) *= *(\\S+)");
+    until(() -> admin("statsAll" + t).matches("(?s).* +0 +\\S+ +\\S+ +4 +4\\s.*"));
+    show("statsAll" + t, "(?m)^" + topic + " +" + group + " +(\\d+) +\\S+ +\\S+ +(\\d+) +(\\d+)");
     show("topicList -c", "(?m)^(DefaultCluster) +" + topic + " +(\\S+)");
     until(() -> admin("queryMsgTraceById -i " + sent.get(0).getMsgId()).contains("Sub "));
     show("queryMsgTraceById -i " + sent.get(0).getMsgId(), "(?m)^(Pub|Sub) .*(success)");
@@ -103,6 +114,27 @@ public class Operations {
     show("skipAccumulatedMessage" + g + t, "(#queueId)");
     show("deleteSubGroup -r true " + CLUSTER + g, "(success)");
     show("deleteTopic " + CLUSTER + t, "from (\\w+) .*(success)");
+  }
+
+  static DefaultMQAdminExt startAdmin(String addresses) throws Exception {
+    var admin = new DefaultMQAdminExt(PATIENCE_MS);
+    admin.setNamesrvAddr(addresses);
+    admin.setInstanceName(UUID.randomUUID().toString());
+    admin.start();
+    return admin;
+  }
+
+  /** Looks each message up by both of its ids through one name server, and notes whether the tools count it as consumed. */
+  static void track(String nameServer, String topic, List<SendResult> sent) throws Exception {
+    var admin = startAdmin(nameServer);
+    for (SendResult each : sent) {
+      for (String id : List.of(each.getMsgId(), each.getOffsetMsgId())) {
+        var found = (MessageClientExt) (id.equals(each.getMsgId()) ? admin.queryMessage("DefaultCluster", topic, id) : admin.viewMessage(topic, id));
+        boolean hasSameId = found.getOffsetMsgId().equals(each.getOffsetMsgId());
+        tracks.add(admin.messageTrackDetail(found).get(0).getTrackType() + (hasSameId ? "" : " under another id"));
+      }
+    }
+    admin.shutdown();
   }
 
   /** Prints the distinct matches in a command's output, under its name and flags. */

@@ -51,8 +51,25 @@ export default [
     notice: 'Such a change of a topic is refused',
   },
   {
-    difference: 'Messages lack the properties `CLUSTER`, `MSG_REGION`, `TRACE_ON` and `WAIT`',
-    notice: 'They are null, unless a request or the trace needs them',
+    difference: 'Every message has the properties `CLUSTER`, `MSG_REGION` and `TRACE_ON`',
+    notice: 'RocketMQ leaves them out of the messages of a batch, and so does not trace their consumption',
+  },
+  {
+    difference: 'A committed message lacks `TRANSACTION_CHECK_TIMES`',
+    notice: 'Only the producer sees that count, in its check',
+  },
+  {
+    difference: 'A message that is sent again with another timer waits again',
+    notice: 'RocketMQ ignores the timer of a message whose first timer has run out',
+  },
+  {
+    difference: 'A producer sees each queue once for each node',
+    notice:
+      'Code that counts the queues of a route finds three times as many. `--rocketmq-single-broker-routes` avoids that, but then a send fails with its node',
+  },
+  {
+    difference: 'A pull returns as many messages as it asks for, up to 256 KiB',
+    notice: 'RocketMQ returns at most 32',
   },
   {
     difference: 'Replies are not stored',
@@ -60,6 +77,6 @@ export default [
   },
   {
     difference: '`mqadmin` does less',
-    notice: 'An offset reset is refused while pull consumers run, and there are no rates or in-flight counts',
+    notice: 'An offset reset is refused while pull consumers run, and there are no in-flight counts',
   },
 ];

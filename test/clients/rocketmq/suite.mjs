@@ -7,9 +7,11 @@ import { GO, install, mavenPackage } from '../../../dist/bench/peers/install.js'
 import { ROCKETMQ_CLIENT, rocketmq, startRocketmq } from '../../../dist/bench/peers/rocketmq.js';
 import { untilReady } from '../../../dist/harness/server-process.js';
 import { launchCluster } from '../../../dist/harness/cluster/launcher.js';
+import { Request } from '../../../dist/src/brokers/rocketmq/protocol/codes.js';
+import { encodeHead } from '../../../dist/src/brokers/rocketmq/protocol/command.js';
 
 /** These runs are too short for the optimizing compiler to pay off. */
-const JVM_FLAGS = ['-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC', '-Xmx768m'];
+export const JVM_FLAGS = ['-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC', '-Xmx768m'];
 
 const TOOLS_VERSION = '5.5.0';
 
@@ -37,6 +39,11 @@ export default {
       command: (folder) => ['java', ...JVM_FLAGS, '-cp', join(folder, 'libs', '*'), 'Scenarios.java'],
     },
     {
+      name: 'delivered',
+      package: ROCKETMQ_CLIENT,
+      command: (folder) => ['java', ...JVM_FLAGS, '-cp', join(folder, 'libs', '*'), 'Delivered.java'],
+    },
+    {
       name: 'mqadmin',
       isOptional: true,
       package: mavenPackage(`rocketmq-tools-${TOOLS_VERSION}`, [`org.apache.rocketmq:rocketmq-tools:${TOOLS_VERSION}`]),
@@ -59,8 +66,9 @@ export default {
     await untilReady('the nodes', nodes, async () => {
       for (const listener of listeners) {
         const socket = connect(Number(listener.split(':')[1]), '127.0.0.1');
-        await once(socket, 'connect');
-        socket.destroy();
+        // A node listens at once, but answers only when its cluster has formed.
+        socket.write(encodeHead({ code: Request.TopicList }, 1, 0, false));
+        await once(socket, 'data').finally(() => socket.destroy());
       }
     });
     context.launcher.push(...homeIn(context));

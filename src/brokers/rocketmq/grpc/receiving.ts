@@ -82,6 +82,9 @@ async function deliver(
       context.write({ message: toWire(reception.subscription.name, stored, delivery) });
     }
     service.broker.counts.pulled += received.length;
+    const { name, group } = reception.subscription;
+    const bytes = received.reduce((sum, { record }) => sum + (record.value?.length ?? 0), 0);
+    service.broker.traffic.countReceived(name, group, received.length, bytes);
     if (!request.isRenewed || signal.aborted) continue;
     const offsets = new Set(received.map(({ record }) => record.offset));
     service.leases.add({ session, clientId, attemptId, shared, holder, offsets });

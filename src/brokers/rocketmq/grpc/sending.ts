@@ -3,9 +3,17 @@ import { crc32, gunzipSync } from 'node:zlib';
 import type { Environment, TopicView } from '../../../main.js';
 import type { RequestBudget } from '../../../listener/request-budget.js';
 import { quote } from '../protocol/codes.js';
-import type { Message } from '../protocol/message.js';
+import { type Message, noteDestination } from '../protocol/message.js';
 import { MESSAGE_TYPE } from '../server/name-server.js';
-import { checkProperties, checkSize, MAX_DELAY_MS, RESERVED_BYTES, slowDown, takeDelay } from '../server/producing.js';
+import {
+  bodyBytes,
+  checkProperties,
+  checkSize,
+  MAX_DELAY_MS,
+  RESERVED_BYTES,
+  slowDown,
+  takeDelay,
+} from '../server/producing.js';
 import { Encoding, fromWire, MESSAGE_GROUP, PRIORITY, typesOf } from './messages.js';
 import { acceptedTypes } from './routes.js';
 import { MessageType, toMs, type Wire } from './schema.js';
@@ -68,13 +76,16 @@ export const send: Method<'SendRequest', 'SendResponse'> = async (session, { mes
     slowDown(caller, queue.partition);
     const offset = await queue.append(topic, messages, bytes, (at) => at);
     broker.counts.sent += messages.length;
+    broker.traffic.countSent(name, messages.length, bodyBytes(messages));
     return { entries: messages.map((each, i) => sent(each, offset + i)) };
   }
   const held = { message, topic: name, partition: queue.partition, principal: caller.access.principal };
   slowDown(caller, broker.held.engine);
   if (delayMs > 0) {
+    noteDestination(message.properties, name, queue.partition.index);
     await broker.held.delay(held, delayMs);
     broker.counts.delayed++;
+    broker.traffic.countSent(name, 1, message.body.length);
     return { entries: [sent(message)] };
   }
   session.peers.get(context.clientId)?.answerFor(name);
@@ -82,6 +93,7 @@ export const send: Method<'SendRequest', 'SendResponse'> = async (session, { mes
   const checkAfterMs = checkAfter && Math.min(Math.max(toMs(checkAfter), 0), MAX_DELAY_MS);
   const half = await broker.held.prepare(producerGroupOf(name), held, checkAfterMs);
   broker.counts.half++;
+  broker.traffic.countSent(name, 1, message.body.length);
   return { entries: [{ ...sent(message), transactionId: transactionIdOf(half.queue.id, half.ticket) }] };
 };
 

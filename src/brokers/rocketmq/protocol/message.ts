@@ -35,6 +35,14 @@ const BATCHED_FIXED_BYTES = 22;
 const MESSAGE_OBJECT_BYTES = 512;
 const PROPERTY_OBJECT_BYTES = 96;
 
+export const CLUSTER_NAME = 'DefaultCluster';
+const USUAL_PROPERTIES = Object.entries({
+  CLUSTER: CLUSTER_NAME,
+  MSG_REGION: 'DefaultRegion',
+  TRACE_ON: 'true',
+  WAIT: 'true',
+}).map(([name, value]) => [name, `${name}\x01${value}\x02`] as const);
+
 export type Properties = Map<string, string>;
 
 export interface Message {
@@ -129,6 +137,20 @@ export function formatProperties(properties: Properties): string {
   return text;
 }
 
+/** Adds the properties that RocketMQ gives every message, if they fit. Storing them would only take space. */
+function deliveredProperties(properties: Properties): string {
+  const text = formatProperties(properties);
+  let usual = '';
+  for (const [name, entry] of USUAL_PROPERTIES) if (!properties.has(name)) usual += entry;
+  const room = MAX_PROPERTIES_BYTES - usual.length;
+  return 3 * text.length <= room || Buffer.byteLength(text) <= room ? text + usual : text;
+}
+
+/** Adds the properties in which RocketMQ keeps the destination of a message that waits. */
+export function noteDestination(properties: Properties, topic: string, queueId: number): void {
+  properties.set('REAL_TOPIC', topic).set('REAL_QID', `${queueId}`);
+}
+
 /** @throws RemotingError */
 export function decodeBatchBody(
   bytes: Buffer,
@@ -162,7 +184,7 @@ export function encodeDelivered(
   const name = Buffer.from(topic);
   const nameLengthBytes = name.length > 127 ? 2 : 1;
   const sharedBytes = DELIVERED_FIXED_BYTES + storeHost.length + nameLengthBytes + name.length;
-  const texts = messages.map(({ message }) => formatProperties(message.properties));
+  const texts = messages.map(({ message }) => deliveredProperties(message.properties));
   const sizes = messages.map(
     ({ message }, i) => sharedBytes + message.bornHost.length + message.body.length + Buffer.byteLength(texts[i]!),
   );

@@ -14,6 +14,8 @@ import { ClientDirectory } from './client-directory.js';
 import { KeyIndexes } from './key-queries.js';
 import type { ResolvedRocketmqSettings } from './options.js';
 import { Replies } from './replies.js';
+import { StoreHosts } from './store-hosts.js';
+import { Traffic } from './traffic.js';
 
 export { ROCKETMQ_LISTENER } from './name-server.js';
 
@@ -40,6 +42,8 @@ export class Broker {
   readonly replies: Replies;
   readonly directory: ClientDirectory;
   readonly keys: KeyIndexes;
+  readonly storeHosts = new StoreHosts(this);
+  readonly traffic: Traffic;
   /** This node's clients, by consumer group. */
   readonly consumers: Map<string, Set<Client>>;
   readonly counts = { sent: 0, delayed: 0, half: 0, pulled: 0, retried: 0, dead_lettered: 0 };
@@ -63,6 +67,7 @@ export class Broker {
     this.replies = new Replies(node);
     this.directory = new ClientDirectory(node);
     this.keys = new KeyIndexes(node, this.topics);
+    this.traffic = new Traffic(node.environment);
     this.#stopSweeping = sweepDelayQueues(node, parts.held.engine);
     this.#removeMetrics = node.addMetrics(() => this.#metrics());
     this.#removeActivity = node.addActivity({ members: () => this.#members() });
@@ -89,7 +94,7 @@ export class Broker {
     this.#removeMetrics();
     this.#removeActivity();
     this.#stopSweeping();
-    for (const part of [this.checkBacks, this.replies, this.directory, this.keys]) part.close();
+    for (const part of [this.checkBacks, this.replies, this.directory, this.keys, this.traffic]) part.close();
     return this.groups.close();
   }
 

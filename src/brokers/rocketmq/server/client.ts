@@ -4,7 +4,7 @@ import type { Delivery } from '../../../queue/main.js';
 import type { BrokerConnection } from '../../../listener/connection.js';
 import { quote, RemotingError, Request, Status } from '../protocol/codes.js';
 import { type Command, type Content, encodeHead, Flag, type Release } from '../protocol/command.js';
-import { encodeDelivered, encodeHost, messageId } from '../protocol/message.js';
+import { encodeDelivered, encodeHost, messageId, noteDestination, SysFlag } from '../protocol/message.js';
 import type { HeldMessage } from '../storage/held-messages.js';
 import { mayUseTopic } from '../storage/topic-rights.js';
 import { checkName, groupOf, varveName } from '../storage/names.js';
@@ -32,7 +32,8 @@ export class Client {
   readonly id: number;
   readonly transport: BrokerConnection;
   readonly bornHost: Buffer;
-  readonly storeHost: Buffer;
+  /** Where the client has reached this node. */
+  readonly localHost: Buffer;
   /** The client's memberships, by group. */
   readonly memberships = new Map<string, Membership>();
   /** The timers that end the memberships, by group. */
@@ -57,7 +58,7 @@ export class Client {
     this.id = id;
     this.transport = transport;
     this.bornHost = encodeHost(transport.remote);
-    this.storeHost = encodeHost({ host: transport.local.host, port });
+    this.localHost = encodeHost({ host: transport.local.host, port });
   }
 
   get access(): FullClientAccess {
@@ -86,10 +87,11 @@ export class Client {
   /** Implements `CheckedProducer.check`. */
   check(group: string, { message, topic, partition }: HeldMessage, delivery: Delivery): boolean {
     if (!this.access.allows('produce', { type: 'transactionalId', name: group })) return false;
-    const { storeHost } = this;
+    const storeHost = this.localHost;
     const { queue, redeliveries, storedAt } = delivery;
     const ticket = delivery.ticket!;
     message.properties.set('PGROUP', group).set('TRANSACTION_CHECK_TIMES', String(redeliveries + 1));
+    noteDestination(message.properties.set('WAIT', 'false'), topic, partition.index);
     const offsetMsgId = messageId(storeHost, 0, ticket);
     const msgId = message.properties.get('UNIQ_KEY') ?? offsetMsgId;
     const ids = { commitLogOffset: String(ticket), tranStateTableOffset: String(queue.id) };
@@ -97,7 +99,7 @@ export class Client {
       code: Request.CheckTransaction,
       fields: { topic, bname: BROKER_NAME, msgId, offsetMsgId, transactionId: msgId, ...ids },
       body: encodeDelivered({ topic, queueId: partition.index, number: 0, storeHost }, [
-        { message, offset: ticket, storedAt },
+        { message: { ...message, sysFlag: message.sysFlag & ~SysFlag.Prepared }, offset: ticket, storedAt },
       ]),
     });
     return true;

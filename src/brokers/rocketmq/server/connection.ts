@@ -9,6 +9,7 @@ import { RemotingError, Request, Status } from '../protocol/codes.js';
 import { type Command, type Content, decodeCommand, Flag, frameBytes, parsedBytes } from '../protocol/command.js';
 import { queryAssignment } from './assignment.js';
 import type { Broker, Handler } from './broker.js';
+import { brokerConfig, brokerProducers, brokerStatistic, brokerStatus } from './broker-admin.js';
 import { Client } from './client.js';
 import * as groupAdmin from './group-admin.js';
 import { queryByKey } from './key-queries.js';
@@ -23,10 +24,10 @@ import {
   unregister,
   updateOffset,
 } from './membership.js';
-import { clusterInfo, createTopic, deleteTopic, route, topicList } from './name-server.js';
+import { clusterInfo, createTopic, deleteTopic, route, systemTopics, topicList } from './name-server.js';
 import { endTransaction, reply, send, sendBack } from './producing.js';
 import { bound, earliestStoreTime, pull, searchOffset, viewMessage } from './pulling.js';
-import { brokerStatus, topicConfig, topicConfigs, topicStatus } from './topic-admin.js';
+import { topicConfig, topicConfigs, topicStatus } from './topic-admin.js';
 
 /**
  * Each request's kind and handler. Every send counts as ordered, since an orderly producer's looks like any other. Such a producer waits for
@@ -42,6 +43,7 @@ const REQUESTS = new Map<number, readonly [RequestKind, Handler]>([
   [Request.ClusterInfo, ['adds', clusterInfo]],
   [Request.TopicList, ['adds', topicList]],
   [Request.TopicsOfCluster, ['adds', topicList]],
+  [Request.SystemTopics, ['adds', systemTopics]],
   [Request.Send, ['ordered', send]],
   [Request.SendV2, ['ordered', send]],
   [Request.SendBatch, ['ordered', send]],
@@ -67,6 +69,9 @@ const REQUESTS = new Map<number, readonly [RequestKind, Handler]>([
   [Request.Lock, ['adds', lock]],
   [Request.Unlock, ['adds', unlock]],
   [Request.BrokerStatus, ['adds', brokerStatus]],
+  [Request.BrokerConfig, ['adds', brokerConfig]],
+  [Request.BrokerStatistic, ['adds', brokerStatistic]],
+  [Request.BrokerProducers, ['adds', brokerProducers]],
   [Request.TopicStatus, ['adds', topicStatus]],
   [Request.TopicConfig, ['adds', topicConfig]],
   [Request.TopicConfigs, ['adds', topicConfigs]],
@@ -75,6 +80,7 @@ const REQUESTS = new Map<number, readonly [RequestKind, Handler]>([
   [Request.ConsumerConnections, ['adds', groupAdmin.consumerConnections]],
   [Request.ProducerConnections, ['adds', groupAdmin.producerConnections]],
   [Request.ConsumerStatus, ['adds', groupAdmin.consumerStatus]],
+  [Request.ConsumeDirectly, ['adds', groupAdmin.consumeDirectly]],
   [Request.ResetOffsets, ['undoes', groupAdmin.resetOffsets]],
   [Request.UpdateGroup, ['undoes', groupAdmin.updateGroup]],
   [Request.DeleteGroup, ['undoes', groupAdmin.deleteGroup]],

@@ -1,18 +1,20 @@
 /**
  * mqadmin's requests on groups, by request code: progress (208, 300), connections (203, 204, 307), settings (200, 201,
- * 207, 352) and offset reset (222).
+ * 207, 352), offset reset (222) and resending a message (309).
  */
 import type { GroupOffset } from '../../../main.js';
 import { quote, RemotingError, Request, Status } from '../protocol/codes.js';
 import { isObject } from '../../../errors/arguments.js';
-import { type Command, jsonBody } from '../protocol/command.js';
+import { type Command, type Content, jsonBody } from '../protocol/command.js';
+import { encodeDelivered } from '../protocol/message.js';
 import type { GroupSettings } from '../storage/group-machine.js';
 import { DEFAULT_SETTINGS } from '../storage/groups.js';
 import type { MessageQueue } from '../storage/message-queue.js';
 import { RETRY_PREFIX, rocketmqName } from '../storage/names.js';
-import type { Handler } from './broker.js';
+import type { Broker, Handler } from './broker.js';
+import { BROKER_NAME } from './name-server.js';
 import { MAX_DELAY_MS } from './producing.js';
-import { shownOffset } from './pulling.js';
+import { lookUp, shownOffset } from './pulling.js';
 import { isOffset } from './reading.js';
 import { mapQueues, offsetTable, type QueueEntry, storedBefore } from './topic-admin.js';
 
@@ -31,9 +33,11 @@ export const consumerProgress: Handler = async (broker, client, request) => {
   const asked = (request.optional('topicList') || request.optional('topic'))?.split(';');
   const names = asked?.map((name) => client.topic(undefined, name)) ?? [...committed.keys()];
   const entries: QueueEntry<object>[] = [];
+  let consumeTps = 0;
   for (const name of new Set(names)) {
     const topic = broker.topics.known(name);
     if (topic === undefined || !client.mayKnow(name)) continue;
+    consumeTps += broker.traffic.find(name, group)?.over('minute', 'messages').tps ?? 0;
     const progressOf = async (queue: MessageQueue): Promise<QueueEntry<object>> => {
       const { index } = queue.partition;
       const [start, end] = await Promise.all([queue.bound('start'), queue.bound('end')]);
@@ -44,7 +48,7 @@ export const consumerProgress: Handler = async (broker, client, request) => {
     };
     entries.push(...(await mapQueues(broker, client, topic, progressOf)));
   }
-  return offsetTable(entries);
+  return offsetTable(entries, consumeTps);
 };
 
 export const groupsOfTopic: Handler = async ({ groups, topics }, client, request) => {
@@ -75,17 +79,30 @@ export const producerConnections: Handler = async ({ directory }, client, reques
 };
 
 /** Requires admin on the cluster, since the consumer reports its settings, which may include secrets. */
-export const consumerStatus: Handler = async ({ directory }, client, request) => {
+export const consumerStatus: Handler = (broker, client, request) => {
   client.requireAdmin();
   const [consumerGroup, clientId] = [request.text('consumerGroup'), request.text('clientId')];
-  const consumer = (await directory.consumers(consumerGroup)).find(
-    ({ connection }) => connection.clientId === clientId,
-  );
   const fields = { consumerGroup, clientId, jstackEnable: String(request.optional('jstackEnable') === 'true') };
-  const response = consumer && (await directory.ask(consumerGroup, consumer, { code: Request.ConsumerStatus, fields }));
+  return askConsumer(broker, consumerGroup, clientId, { code: Request.ConsumerStatus, fields });
+};
+
+/** Has one consumer process a stored message, such as a dead letter. The group's offsets stay as they are. */
+export const consumeDirectly: Handler = async (broker, client, request, budget) => {
+  const consumerGroup = client.group(request.text('consumerGroup'));
+  const [clientId, msgId] = [request.text('clientId'), request.text('msgId')];
+  if (!/^(?:[\da-f]{32}|[\da-f]{56})$/i.test(msgId)) throw invalid(`${quote(msgId)} is not an offset message id`);
+  const { origin, stored } = await lookUp(broker, client, BigInt(`0x${msgId.slice(-16)}`), budget);
+  const fields = { consumerGroup, clientId, msgId, topic: origin.topic, brokerName: BROKER_NAME };
+  const body = encodeDelivered(origin, [stored]);
+  return askConsumer(broker, consumerGroup, clientId, { code: Request.ConsumeDirectly, fields, body });
+};
+
+async function askConsumer({ directory }: Broker, group: string, clientId: string, request: Content): Promise<Content> {
+  const consumer = (await directory.consumers(group)).find(({ connection }) => connection.clientId === clientId);
+  const response = consumer && (await directory.ask(group, consumer, request));
   if (response !== undefined) return response;
   throw new RemotingError(Status.SystemError, `consumer ${quote(clientId)} is not connected, or has not answered`);
-};
+}
 
 /** Resets a group's offsets, and notifies its running consumers, which would otherwise overwrite them. */
 export const resetOffsets: Handler = async (broker, client, request, _budget, origin) => {

@@ -146,6 +146,7 @@ export const queryByKey: Handler = async (broker, client, request, budget) => {
   };
   const count = Math.min(Math.max(request.int('maxNum'), 1), MAX_RESULTS);
   const topic = await broker.topics.require(name);
+  const storeHost = await broker.storeHosts.resolvedFor(client);
   const routed = routedBrokers(broker, client).map(({ nodeId }) => nodeId);
   const deadline = environment.monotonic() + QUERY_MS;
   const mayGoOn = (): boolean => environment.monotonic() < deadline && !client.transport.closed;
@@ -156,7 +157,7 @@ export const queryByKey: Handler = async (broker, client, request, budget) => {
     // A queue's leader searches it. If the leader is missing from the client's route, the routed node with the lowest id does.
     if ((routed.includes(leader) ? leader : Math.min(...routed)) !== cluster.view.nodeId) continue;
     const queue = broker.topics.queue(topic, queueId);
-    const origin = { topic: name, queueId, number: await broker.groups.numberOf(queue), storeHost: client.storeHost };
+    const origin = { topic: name, queueId, number: await broker.groups.numberOf(queue), storeHost };
     const keep = (stored: StoredMessage): void => {
       results.unshift({ storedAt: stored.storedAt, bytes: encodeDelivered(origin, [stored]) });
       results.sort((a, b) => b.storedAt - a.storedAt);

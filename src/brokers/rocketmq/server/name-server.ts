@@ -10,6 +10,7 @@
 import { type Address, type NodeView, VarveError } from '../../../main.js';
 import { quote, RemotingError, Status } from '../protocol/codes.js';
 import { type Content, jsonBody } from '../protocol/command.js';
+import { CLUSTER_NAME } from '../protocol/message.js';
 import { isUpgraded } from '../storage/groups.js';
 import type { Broker, Handler } from './broker.js';
 import type { Client } from './client.js';
@@ -17,7 +18,6 @@ import type { Client } from './client.js';
 export const ROCKETMQ_LISTENER = 'rocketmq';
 /** Broadcasting consumers store their offsets under this name. */
 export const BROKER_NAME = 'varve';
-export const CLUSTER_NAME = 'DefaultCluster';
 /** Producers fall back to this topic's route when theirs has none. */
 export const TEMPLATE_TOPIC = 'TBW102';
 export const TEMPLATE_QUEUES = 8;
@@ -59,6 +59,12 @@ export function routedBrokers({ node, address: first, settings }: Broker, { tran
     }),
   );
   return [{ name: BROKER_NAME, nodeId, address }, ...standbys];
+}
+
+/** The brokers as the live node with the lowest id names them. Every node gives tools this list: see store-hosts.ts. */
+export function clusterBrokers(broker: Broker, client: Client): RoutedBroker[] {
+  const routed = routedBrokers(broker, client);
+  return routed.toSorted((a, b) => a.nodeId - b.nodeId).map((each, i) => ({ ...each, name: routed[i]!.name }));
 }
 
 /** Formats a route's broker entry. It is not valid JSON: the Go client parses it by hand, and expects the broker id without quotes. */
@@ -103,7 +109,7 @@ function routeOf(broker: Broker, client: Client, queues: number, perm: number): 
 }
 
 export const clusterInfo: Handler = (broker, client) => {
-  const brokers = routedBrokers(broker, client);
+  const brokers = clusterBrokers(broker, client);
   const table = brokers.map((each) => `"${each.name}":${brokerData(each)}`).join(',');
   const clusters = JSON.stringify({ [CLUSTER_NAME]: brokers.map(({ name }) => name) });
   return { body: Buffer.from(`{"brokerAddrTable":{${table}},"clusterAddrTable":${clusters}}`) };
@@ -111,6 +117,10 @@ export const clusterInfo: Handler = (broker, client) => {
 
 export const topicList: Handler = async ({ topics }, client) =>
   jsonBody({ topicList: (await topics.names()).filter((name) => client.mayKnow(name)) });
+
+/** The dashboard lists these apart. Varve stores none of RocketMQ's other system topics. */
+export const systemTopics: Handler = ({ topics }, client) =>
+  jsonBody({ topicList: [TRACE_TOPIC].filter((name) => topics.known(name) !== undefined && client.mayKnow(name)) });
 
 /** Creates a topic, or adds queues to it. */
 export const createTopic: Handler = async (broker, client, request, _budget, origin) => {

@@ -11,13 +11,14 @@ import {
   MAX_PROPERTIES_BYTES,
   type Message,
   messageId,
+  noteDestination,
   type Properties,
   parseProperties,
   SysFlag,
 } from '../protocol/message.js';
 import { isUpgraded } from '../storage/groups.js';
 import { type MessageQueue, storedBytes } from '../storage/message-queue.js';
-import { DLQ_PREFIX, groupOf, RETRY_PREFIX } from '../storage/names.js';
+import { DLQ_PREFIX, groupOf, isTopicName, RETRY_PREFIX } from '../storage/names.js';
 import { MIN_OVERHEAD_BYTES, overheadBytes } from '../storage/records.js';
 import { unknownTopic } from '../storage/topics.js';
 import type { Broker, Handler } from './broker.js';
@@ -58,12 +59,15 @@ const FIRST_RETRY_LEVEL = 3;
 export const MAX_DELAY_MS = 3650 * 86_400_000;
 /** Bytes left free in a message's properties and its batch, for the properties that retries and transaction checks add. */
 export const RESERVED_BYTES = 512;
-const RELATIVE_DELAYS = ['DELAY', 'TIMER_DELAY_SEC', 'TIMER_DELAY_MS'];
+/** The properties that ask for a timer. */
+const TIMERS = ['TIMER_DELAY_SEC', 'TIMER_DELAY_MS', 'TIMER_DELIVER_MS'];
 /** The properties that ask the broker for a feature that it lacks. */
 const UNSUPPORTED = [
   ['INNER_MULTI_DISPATCH', 'dispatch to light message queues'],
   ['TIMER_DEL_UNIQKEY', 'cancelling a timer'],
 ] as const;
+/** A longer message id is not repeated as the transaction's id, since that must fit into `RESERVED_BYTES`. */
+const MAX_TRANSACTION_ID_LENGTH = 64;
 const TRACE_ON = 'true';
 /** zlib's maximum expansion ratio, and RocketMQ's limit for a body. */
 const INFLATED = { ratio: 1032, bytes: 4 * 2 ** 20 };
@@ -110,10 +114,14 @@ export const send: Handler = (broker, client, request, budget, origin) => {
     const isSpent = message.reconsumeTimes > request.int(names.maxReconsumeTimes, DEFAULT_MAX_RETRIES);
     checkProperties(message.properties, 0);
     chargeUntilInflated(message, budget);
-    if (isSpent) return retry(broker, client, group, message, undefined, budget);
+    const giveUp = (): Promise<Content> => {
+      message.properties.set('DELAY', '-1');
+      return retry(broker, client, group, message, undefined, budget);
+    };
+    if (isSpent) return giveUp();
     return broker.groups
       .hasLocks(group)
-      .then((hasLocks) => retry(broker, client, group, message, hasLocks ? undefined : delayMs, budget));
+      .then((hasLocks) => (hasLocks ? giveUp() : retry(broker, client, group, message, delayMs, budget)));
   }
 
   checkSupported(message.properties);
@@ -140,17 +148,22 @@ function store(broker: Broker, client: Client, request: Command, sending: Sendin
   );
   const messages = sending.isBatch ? unbatch(broker, message, topic, budget) : [inflated(message, topic, budget)];
   for (const { properties } of messages) {
-    properties.delete('WAIT');
+    if (properties.get('WAIT') === 'true') properties.delete('WAIT');
     checkProperties(properties, RESERVED_BYTES);
   }
+  if (sending.delayMs > 0) noteDestination(message.properties, sending.name, queue.partition.index);
+  const id = sending.isHalf ? message.properties.get('UNIQ_KEY') : undefined;
+  if (id !== undefined && id.length <= MAX_TRANSACTION_ID_LENGTH) message.properties.set('__transactionId__', id);
   const bytes = checkSize(topic, messages, RESERVED_BYTES);
   if (sending.isHalf || sending.delayMs > 0)
     return hold(broker, client, request, { ...sending, message: messages[0]! }, queue);
   slowDown(client, queue.partition);
   const appended = (offset: number, number: number): Content => {
     broker.counts.sent += messages.length;
-    let ids = messageId(client.storeHost, number, offset);
-    for (let i = 1; i < messages.length; i++) ids += `,${messageId(client.storeHost, number, offset + i)}`;
+    broker.traffic.countSent(sending.name, messages.length, bodyBytes(messages));
+    const storeHost = broker.storeHosts.of(client);
+    let ids = messageId(storeHost, number, offset);
+    for (let i = 1; i < messages.length; i++) ids += `,${messageId(storeHost, number, offset + i)}`;
     return receipt(message, queue, ids, offset);
   };
   return queue.append(topic, messages, bytes, (offset) =>
@@ -173,7 +186,8 @@ async function hold(
   if (!isHalf) {
     await broker.held.delay(held, delayMs);
     broker.counts.delayed++;
-    return receipt(message, queue, messageId(client.storeHost, 0, 0), 0);
+    broker.traffic.countSent(name, 1, message.body.length);
+    return receipt(message, queue, messageId(broker.storeHosts.of(client), 0, 0), 0);
   }
   const group = client.producerGroup(message.properties.get('PGROUP') ?? request.text(namesOf(request).group));
   if (client.producerGroups.size >= MAX_GROUPS && !client.producerGroups.has(group))
@@ -183,8 +197,9 @@ async function hold(
   const checkAfterMs = Number.isInteger(seconds) && seconds >= 0 ? Math.min(1000 * seconds, MAX_DELAY_MS) : undefined;
   const half = await broker.held.prepare(group, held, checkAfterMs);
   broker.counts.half++;
+  broker.traffic.countSent(name, 1, message.body.length);
   // The response's physical and queue offsets encode the half message's location: clients send them back to end the transaction.
-  return receipt(message, queue, messageId(client.storeHost, 0, half.ticket), half.queue.id);
+  return receipt(message, queue, messageId(broker.storeHosts.of(client), 0, half.ticket), half.queue.id);
 }
 
 function namesOf({ code }: Command): typeof LONG_NAMES {
@@ -227,15 +242,10 @@ export const sendBack: Handler = async (broker, client, request, budget) => {
   checkProperties(properties, 0);
   const level = request.int('delayLevel') || FIRST_RETRY_LEVEL + Math.max(reconsumeTimes, 0);
   const isDead = level < 0 || reconsumeTimes >= request.int('maxReconsumeTimes', DEFAULT_MAX_RETRIES);
-  const message = { ...stored.message, reconsumeTimes: (reconsumeTimes + 1) | 0 };
-  await retry(
-    broker,
-    client,
-    group,
-    message,
-    isDead ? undefined : delayOf(level, broker.settings.delayLevelsMs),
-    budget,
-  );
+  properties.set('WAIT', 'false');
+  if (isDead) properties.set('DELAY', '0');
+  const delayMs = isDead ? undefined : useLevel(properties, level, broker.settings.delayLevelsMs);
+  await retry(broker, client, group, { ...stored.message, reconsumeTimes: (reconsumeTimes + 1) | 0 }, delayMs, budget);
   return {};
 };
 
@@ -270,6 +280,7 @@ export async function retry(
   const topic = await broker.ensureTopic(client, name, 1);
   const queue = broker.topics.queue(topic, 0);
   const stored = inflated(message, topic, budget);
+  if (delayMs) noteDestination(stored.properties, name, 0);
   const bytes = checkSize(topic, [stored], 0);
   slowDown(client, delayMs ? broker.held.engine : queue.partition);
   let [number, offset] = [0, 0];
@@ -284,7 +295,9 @@ export async function retry(
       broker.groups.numberOf(queue),
     ]);
   broker.counts[delayMs === undefined ? 'dead_lettered' : 'retried']++;
-  return receipt(message, queue, messageId(client.storeHost, number, offset), offset);
+  const first = message.properties.get('RETRY_TOPIC');
+  if (first !== undefined && isTopicName(first)) broker.traffic.countSentBack(first, group);
+  return receipt(message, queue, messageId(broker.storeHosts.of(client), number, offset), offset);
 }
 
 /** The response to a send. The Go client traces a send only if it has `TRACE_ON`. */
@@ -396,33 +409,47 @@ export function checkSize({ name, settings }: TopicView, messages: readonly Mess
   );
 }
 
-/** The delay that the properties ask for. Relative delay properties are removed, so that a consumer can forward the message as it is. */
+/** The delay that the properties ask for. As in RocketMQ they stay in the message, and a timer adds its times. */
 export function takeDelay(properties: Properties, { node, settings }: Broker): number {
-  if (!properties.has('TIMER_DELIVER_MS') && !RELATIVE_DELAYS.some((name) => properties.has(name))) return 0;
+  if (!properties.has('DELAY') && !TIMERS.some((name) => properties.has(name))) return 0;
   const number = (name: string): number | undefined => {
     const text = properties.get(name);
     if (text !== undefined && !/^[-+]?\d{1,19}$/.test(text))
       throw illegal(`${name} is ${quote(text)}; expected an integer`);
     return text === undefined ? undefined : Number(text);
   };
-  const [level = 0, seconds, ms] = RELATIVE_DELAYS.map(number);
-  const at = number('TIMER_DELIVER_MS');
-  for (const name of RELATIVE_DELAYS) properties.delete(name);
-  if (level > 0) return delayOf(level, settings.delayLevelsMs);
+  const [level = 0, seconds, ms, at] = ['DELAY', ...TIMERS].map(number);
+  if (level > 0) return useLevel(properties, level, settings.delayLevelsMs);
+  const askedMs = seconds === undefined ? ms : 1000 * seconds;
+  // A consumer can forward a message whose timer has run out as it is.
+  const hasRunOut = askedMs === Number(properties.get('TIMER_OUT_MS')) - Number(properties.get('TIMER_ENQUEUE_MS'));
+  const relativeMs = hasRunOut ? undefined : askedMs;
   const { now, testClock, isTimeAgreed } = node.environment;
   // A delivery date is converted to a delay, which would be wrong if this node's clock is. Nodes compare their clocks
   // from feature level 5 on.
-  if (at !== undefined && (seconds ?? ms) === undefined && isTimeAgreed?.() === false && isUpgraded(node))
+  if (at !== undefined && relativeMs === undefined && isTimeAgreed?.() === false && isUpgraded(node))
     throw new RemotingError(Status.ServiceNotAvailable, 'this node has not yet compared its clock with a majority');
+  const nowMs = now();
   // A client's clock does not follow a test's `advanceTime`.
-  const untilMs = at === undefined ? 0 : at - now() + (testClock?.advancedMs ?? 0);
-  const delayMs = seconds === undefined ? (ms ?? untilMs) : 1000 * seconds;
+  const delayMs = relativeMs ?? (at === undefined ? 0 : at - nowMs + (testClock?.advancedMs ?? 0));
   if (delayMs > MAX_DELAY_MS) throw illegal('a message can be delayed for up to 3,650 days');
-  return Math.max(delayMs, 0);
+  if (delayMs <= 0) return 0;
+  if (hasRunOut) for (const name of ['TIMER_DELAY_SEC', 'TIMER_DELAY_MS']) properties.delete(name);
+  properties.set('TIMER_ENQUEUE_MS', `${nowMs}`).set('TIMER_OUT_MS', `${nowMs + delayMs}`);
+  properties.delete('TIMER_DEQUEUE_MS');
+  return delayMs;
 }
 
-function delayOf(level: number, levelsMs: readonly number[]): number {
-  return levelsMs[Math.min(level, levelsMs.length) - 1]!;
+/** Gives a message a delay level, which replaces any timer. @returns the level's delay */
+function useLevel(properties: Properties, asked: number, levelsMs: readonly number[]): number {
+  const level = Math.min(asked, levelsMs.length);
+  for (const name of TIMERS) properties.delete(name);
+  properties.set('DELAY', `${level}`);
+  return levelsMs[level - 1]!;
+}
+
+export function bodyBytes(messages: readonly Message[]): number {
+  return messages.reduce((sum, { body }) => sum + body.length, 0);
 }
 
 function illegal(remark: string): RemotingError {

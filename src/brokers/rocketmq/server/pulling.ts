@@ -5,10 +5,7 @@ import { quote, RemotingError, Status } from '../protocol/codes.js';
 import type { Command, Content } from '../protocol/command.js';
 import {
   encodePulled,
-  formatProperties,
   LARGE_BODY_BYTES,
-  MAX_PROPERTIES_BYTES,
-  type Message,
   type Origin,
   POSITION_OFFSETS,
   positionOf,
@@ -19,7 +16,6 @@ import { rocketmqName } from '../storage/names.js';
 import type { Broker, Handler } from './broker.js';
 import type { Client } from './client.js';
 import { type Choice, filterOf, matchSteps } from './filters.js';
-import { TRACE_TOPIC } from './name-server.js';
 import { isOffset, MAX_CHARGED_BYTES, pageAt } from './reading.js';
 
 const PullFlag = { Commit: 1, Suspend: 2, Subscription: 4, ClassFilter: 8 };
@@ -61,6 +57,7 @@ export const pull: Handler = async (broker, client, request, budget) => {
   const committed = flags & PullFlag.Commit ? request.long('commitOffset') : -1;
   if (isOffset(committed)) broker.groups.commitSoon(broker.groups.admit(group), queue.partition, committed);
   let offset = request.long('queueOffset');
+  broker.traffic.received.total.pulls++;
 
   const attempt = async (
     isFirst: boolean,
@@ -88,8 +85,9 @@ export const pull: Handler = async (broker, client, request, budget) => {
     offset = queue.keep(page, used);
     if (messages.length > 0) {
       broker.counts.pulled += messages.length;
-      if (broker.topics.known(TRACE_TOPIC) !== undefined) for (const { message } of messages) addRegion(message);
-      const { storeHost } = client;
+      const bytes = messages.reduce((sum, { message }) => sum + message.body.length, 0);
+      broker.traffic.countReceived(request.text('topic'), group, messages.length, bytes);
+      const storeHost = broker.storeHosts.of(client);
       const origin = { topic: request.text('topic'), queueId: queue.partition.index, number, storeHost };
       const content = encodePulled(origin, messages);
       for (const { length } of [content.body, ...(content.more ?? [])]) transport.quota.count('consume', length);
@@ -121,12 +119,6 @@ async function isDueBy({ quota, environment }: Client['transport'], deadline: nu
   const [waitMs, leftMs] = [quota.waitMs('consume'), deadline - environment.monotonic()];
   await (waitMs <= leftMs ? quota.whenDue('consume') : sleep(environment, Math.max(0, leftMs)));
   return waitMs <= leftMs;
-}
-
-/** A Java consumer traces only messages that name a region. */
-function addRegion({ properties }: Message): void {
-  if (3 * formatProperties(properties).length < MAX_PROPERTIES_BYTES - 100)
-    properties.set('MSG_REGION', 'DefaultRegion');
 }
 
 /** The messages at the start of a page that match the filter, and how many records it took to find them. */
@@ -199,7 +191,7 @@ export const viewMessage: Handler = async (broker, client, request, budget) => {
 
 /** The message with this physical offset, if the client may consume it. @throws RemotingError */
 export async function lookUp(
-  { groups, topics }: Broker,
+  { groups, topics, storeHosts }: Broker,
   client: Client,
   physical: bigint,
   budget: RequestBudget,
@@ -219,7 +211,7 @@ export async function lookUp(
   });
   const record = page?.records[0];
   if (record?.offset !== offset) throw missing();
-  const origin = { topic, queueId: found.queueId, number: position.number, storeHost: client.storeHost };
+  const origin = { topic, queueId: found.queueId, number: position.number, storeHost: storeHosts.of(client) };
   return { origin, stored: queue.messageOf(record) };
 }
 

@@ -5,9 +5,8 @@
  */
 import type { Channel, Node } from '../../../main.js';
 import { quote, RemotingError, Request, Status } from '../protocol/codes.js';
-import { formatProperties, type Properties } from '../protocol/message.js';
+import { CLUSTER_NAME, formatProperties, type Properties } from '../protocol/message.js';
 import type { Client } from './client.js';
-import { CLUSTER_NAME } from './name-server.js';
 
 export const REPLY_TO = 'REPLY_TO_CLIENT';
 /** Requests awaiting a reply, per connection. Beyond this, the oldest is forgotten. */

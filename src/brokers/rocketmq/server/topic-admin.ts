@@ -1,5 +1,5 @@
 /**
- * mqadmin's queries about a broker and its topics (request codes 21, 28, 202, 351). Every node answers for all queues,
+ * mqadmin's queries about topics (request codes 21, 202, 351). Every node answers for all queues,
  * as the broker "varve".
  */
 import { readBatchHeader, type TopicView } from '../../../main.js';
@@ -13,19 +13,20 @@ import { shownOffset } from './pulling.js';
 /** The cost of a read, which may decode a batch. */
 const READ_STEPS = 1000;
 const BATCH_HEADER_BYTES = 61;
-const THREAD_POOL_FIGURES = ['send', 'pull']
-  .flatMap((pool) => [`${pool}ThreadPoolQueueSize`, `${pool}ThreadPoolQueueHeadWaitTimeMills`])
-  .concat('pageCacheLockTimeMills');
 
 export type QueueEntry<T> = readonly [topic: string, queueId: number, value: T];
 
 /** Formats an offset table. It is not valid JSON, since RocketMQ uses objects as map keys. The Go client's parser allows no spaces. */
-export function offsetTable(entries: readonly QueueEntry<unknown>[]): Required<Pick<Content, 'body'>> {
+export function offsetTable(
+  entries: readonly QueueEntry<unknown>[],
+  consumeTps?: number,
+): Required<Pick<Content, 'body'>> {
   const members = entries.map(
     ([topic, queueId, value]) =>
       `${JSON.stringify({ brokerName: BROKER_NAME, queueId, topic })}:${JSON.stringify(value)}`,
   );
-  return { body: Buffer.from(`{"offsetTable":{${members.join(',')}}}`) };
+  const rate = consumeTps === undefined ? '' : `"consumeTps":${consumeTps},`;
+  return { body: Buffer.from(`{${rate}"offsetTable":{${members.join(',')}}}`) };
 }
 
 /** Runs a function for each queue of a topic, a few at a time. */
@@ -81,16 +82,3 @@ function configOf(topicName: string, { partitions: { length }, properties }: Top
   const attributes = type === undefined ? {} : { 'message.type': type };
   return { topicName, readQueueNums: length, writeQueueNums: length, perm: Permission.ReadWrite, attributes };
 }
-
-export const brokerStatus: Handler = ({ node, counts }) => {
-  const table = {
-    brokerActive: true,
-    brokerVersionDesc: 'Varve',
-    nodeId: node.cluster.view.nodeId,
-    msgPutTotalTodayNow: counts.sent + counts.delayed + counts.half,
-    msgGetTotalTodayNow: counts.pulled,
-    // Varve has no thread pools, but mqadmin prints "null" for each of their figures that is missing.
-    ...Object.fromEntries(THREAD_POOL_FIGURES.map((name) => [name, 0])),
-  };
-  return jsonBody({ table: Object.fromEntries(Object.entries(table).map(([name, value]) => [name, String(value)])) });
-};

@@ -119,11 +119,15 @@ export class HeldMessages {
     const topic = find();
     if (topic === undefined) return dropped;
     await this.#checkRight(held);
+    const timestamp = this.#node.environment.now();
+    const { properties } = message;
+    if (properties.has('TIMER_OUT_MS') && !properties.has('TIMER_DEQUEUE_MS'))
+      properties.set('TIMER_DEQUEUE_MS', `${timestamp}`);
     const isCommit = outcome === 'committed';
     const sysFlag = isCommit ? (message.sysFlag & ~SysFlag.Rollback) | SysFlag.Commit : message.sysFlag;
     return {
       partition: this.#node.partition(topic.name, partition.index, { forward: true }),
-      record: { timestamp: this.#node.environment.now(), ...toRecord({ ...message, sysFlag }) },
+      record: { timestamp, ...toRecord({ ...message, sysFlag }) },
     };
   }
 }
