@@ -65,6 +65,15 @@ test("every node gives a message the same id and store host, which the cluster's
   }
 });
 
+test('a pull that does not wait gets every message that was acknowledged before it, on any node', async () => {
+  const clients = await connectRouted();
+  for (let sent = 1; sent <= 12; sent++) {
+    await clients[0].send('orders', 'x', {}, { e: 2 });
+    const pulls = await Promise.all(clients.map((client) => client.pull('orders', 0, { queueId: 2 })));
+    expect(pulls.map(({ body }) => messagesIn(body).length)).toEqual([sent, sent, sent]);
+  }
+});
+
 test('a consumer is a member until its last connection ends, and its heartbeats cause no rebalance', async () => {
   const clients = await connectRouted();
   const watcher = new TestClient(portOf(1));

@@ -66,7 +66,7 @@ export const pull: Handler = async (broker, client, request, budget) => {
     await transport.whenWritable();
     if (transport.closed) return { code: Status.PullNotFound };
     if (transport.quota.waitMs('consume') > 0) return 'throttled';
-    const page = await pageAt(queue, offset, budget, arrived);
+    let page = await pageAt(queue, offset, budget, arrived);
     if (page === undefined) {
       const [start, end] = await Promise.all([queue.bound('start'), queue.bound('end')]);
       return pulled(Status.PullOffsetMoved, offset < start ? start : Math.min(offset, end), { start, end });
@@ -76,6 +76,11 @@ export const pull: Handler = async (broker, client, request, budget) => {
     // that ends a long poll, since that poll began with an empty page.
     const mayBeStale = arrived === undefined && page.nextOffset > offset;
     const bounds = { start: page.start, end: mayBeStale ? await queue.endAfter(page) : page.end };
+    // A client that does not poll may pull only once, so it must also get the messages that such a page lacks at its end.
+    if (waitMs === 0 && page.nextOffset >= page.end && page.end < bounds.end) {
+      page = (await pageAt(queue, offset, budget, await queue.read(offset, 0, 'leader'))) ?? page;
+      bounds.end = Math.max(bounds.end, page.end);
+    }
     const number = queue.number ?? (await broker.groups.numberOf(queue));
     const { messages, used } = await select(queue, page, choice, { maxCount, maxBytes }, budget);
     if (!transport.mayDeliver) return 'again';

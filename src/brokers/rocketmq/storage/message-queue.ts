@@ -154,14 +154,14 @@ export class MessageQueue {
   }
 
   /** @throws VarveError OFFSET_OUT_OF_RANGE */
-  read(offset: number, maxWaitMs: number): Promise<PartitionRead> {
+  read(offset: number, maxWaitMs: number, from: 'leader' | 'any replica' = 'any replica'): Promise<PartitionRead> {
     const { environment } = this.#node;
     const deadline = environment.monotonic() + maxWaitMs;
     return retry(environment, RETRY_POLICY, () =>
       this.partition.read(offset, {
         maxBytes: READ_BYTES,
         isolation: 'read_committed',
-        fromFollower: true,
+        fromFollower: from !== 'leader',
         maxWaitMs: Math.max(0, Math.ceil(deadline - environment.monotonic())),
       }),
     );
