@@ -828,6 +828,13 @@ const REAL_PROCESSES = tier(
       ),
     },
     {
+      name: 'rocketmq-e2e',
+      about: "Apache's own tests of RocketMQ, from the compiled copy that ROCKETMQ_E2E names",
+      run: 'node test/clients/rocketmq/e2e.mjs',
+      inputs: null,
+      needs: ['java', 'unshare', 'ip'],
+    },
+    {
       name: 'programs:full',
       about: 'hundreds of generated client programs of each protocol, on Varve and on the real broker',
       run: 'node test/clients/programs/run.mjs --full',
