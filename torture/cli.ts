@@ -1,6 +1,7 @@
 /** `varve torture`: runs all levels in sequence. Each is also a subcommand. */
 import { resolve } from 'node:path';
-import { Command, InvalidArgumentError } from 'commander';
+import { Command } from 'commander';
+import { VarveError } from '../src/errors/errors.js';
 import { allLevelsJson, allLevelsText, playAllLevels } from './all-levels.js';
 import { attackCommand } from './attack-command.js';
 import { doctorCommand } from './doctor.js';
@@ -17,14 +18,6 @@ const BUDGET_MS = 4 * 60_000;
 /** The smallest time budget: each level needs time to start a cluster and run its final checks. */
 const LEAST_MS = 2 * 60_000;
 
-function budgetOf(text: string): number {
-  const time = timeOf(text);
-  if (time >= LEAST_MS) return time;
-  throw new InvalidArgumentError(
-    'expected at least 2m; for a shorter run choose one level, as in "varve torture kill".',
-  );
-}
-
 interface AllFlags {
   readonly seed?: number;
   readonly budget?: number;
@@ -40,7 +33,11 @@ export function tortureCommand(): Command {
     // Options after a level's name belong to that level.
     .enablePositionalOptions()
     .option('--seed <n>', 'decimal or 0x…; fixes the faults (default: random)', seedOf)
-    .option('--budget <time>', 'approximate duration: 3m, 10m (default: 4m)', budgetOf)
+    .option(
+      '--budget <time>',
+      'approximate duration, at least 2m (default: 4m); with --target: start new seeds for this long',
+      timeOf,
+    )
     .option('--out <folder>', 'where the history, logs and data of a failed run are saved', 'varve-torture')
     .option('--json', 'print the result as JSON')
     .addCommand(simCommand())
@@ -65,6 +62,10 @@ export function tortureCommand(): Command {
 }
 
 async function all({ seed = newSeed(), budget = BUDGET_MS, out, json = false }: AllFlags): Promise<void> {
+  if (budget < LEAST_MS) {
+    const advice = 'for a shorter run choose one level, as in "varve torture kill"';
+    throw new VarveError('INVALID_ARGUMENT', `--budget: expected at least 2m; ${advice}`);
+  }
   const outcome = await playAllLevels({ seed, budgetMs: budget, out: resolve(out) });
   process.stdout.write(json ? `${JSON.stringify(allLevelsJson(outcome))}\n` : `${allLevelsText(outcome)}\n`);
   const code = exitCodeOf(outcome.levels.flatMap(({ failure }) => failure ?? []));

@@ -60,21 +60,27 @@ export function safetyCosts(result: Report): SafetyCosts | undefined {
   return { rows, columns };
 }
 
-/** A column is named after its batch size, unless that is the row's own. */
-function producerName({ subject, rows }: Ranking, columns: readonly Ranking[]): string {
-  const { settings } = rows[0]!;
+function followsJava({ rows }: Ranking): boolean {
+  const { client, environment } = rows[0]!.settings;
+  return client === 'java' || environment === 'kafka';
+}
+
+/** A column is named after what tells it from the other: its batch size, or else its producer. */
+function producerName(column: Ranking, columns: readonly Ranking[]): string {
+  const { settings } = column.rows[0]!;
   const hasOwnSize = new Set(columns.map((one) => one.rows[0]!.settings.batch)).size === columns.length;
   if (hasOwnSize) return settings.batch === 'record' ? 'no batching' : `${batchSizeText(settings)} batches`;
-  return subject === 'pipelined' ? 'the first load' : 'the second load';
+  if (new Set(columns.map(followsJava)).size > 1) return followsJava(column) ? "Java's rules" : "Varve's producer";
+  return column.subject === 'pipelined' ? 'the first load' : 'the second load';
 }
 
 /** Describes the producer of a throughput column. Whatever a row lists is left out. */
 function producerText(column: Ranking, { columns }: SafetyCosts): string {
   const rows = column.rows.map(({ settings }) => settings);
   const first = rows[0]!;
-  const { partitions = 1, lingerMs = 0, client, environment } = first;
+  const { partitions = 1, lingerMs = 0 } = first;
   const isListed = (name: string): boolean => listedSettings(rows).some((one) => one.name === name);
-  const hasJavaRules = client === 'java' || environment === 'kafka';
+  const hasJavaRules = followsJava(column);
   const name = producerName(column, columns);
   const windows = new Set(rows.map((row) => rankedWindow({ ...column, settings: rows }, row)));
   const inFlight =

@@ -54,6 +54,8 @@ test('a planted bug gives exit code 10, a timeline, and a command that replays t
 });
 
 test.each([
+  ['--budget 20s', 'expected at least 2m'],
+  ['--target missing.mjs --budget 20s', 'missing.mjs'],
   ['--seed 3 sim --budget 1s', '--seed has no effect before "sim"'],
   ['simm', 'unknown command "varve torture simm"; expected one of sim, images, kill'],
 ])('torture %s is refused: %s', async (args, why) => {

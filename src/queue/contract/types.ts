@@ -60,7 +60,7 @@ export interface Message {
   readonly deadLetterQueue?: string | undefined;
   /** Why the message was dead-lettered. */
   readonly deadLetterReason?: DeadLetterReason | undefined;
-  /** The reason that its consumer gave to `reject`. */
+  /** The reason that its consumer gave to `reject`, or the message of the error that a worker's handler threw last. */
   readonly deadLetterDetail?: string | undefined;
 }
 
