@@ -47,5 +47,6 @@ test('a node whose certificate has expired warns, and stays ready', async () => 
   const later = vi.spyOn(Date, 'now').mockReturnValue(Date.now() + 2 * 86_400_000);
   const { health } = node.status();
   later.mockRestore();
-  expect(health).toMatchObject({ reasons: [], warnings: [expect.stringContaining(`${tls.certFile} has expired`)] });
+  const warnings = ['the clock has jumped forward', `${tls.certFile} has expired`];
+  expect(health).toMatchObject({ reasons: [], warnings: warnings.map((each) => expect.stringContaining(each)) });
 });
