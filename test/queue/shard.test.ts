@@ -492,6 +492,21 @@ test("a policy's settings survive a snapshot, and so do the declared ones beneat
   expect([readyAfterFive(), restored.state.outbox.sources.get(256)!.letters.length]).toEqual([3, 4]);
 });
 
+test("a worker's deliveries from several queues get the same numbers on a replica that was restored from a snapshot", async () => {
+  const machines = [new ShardMachine(0, 1024), new ShardMachine(0, 1024)];
+  const driver = Object.assign(new Driver(machines), { version: 6 });
+  const ids = ['first', 'second'].map((name) => driver.apply(['declare', name, {}, undefined]).queue.id);
+  const settings = { prefetch: 1, priority: 0, isExclusive: false, limit: 9 };
+  driver.apply(['worker', 'key', ['open', '', 1000]]);
+  for (const id of ids.toReversed()) driver.apply(['worker', 'key', ['run', ['consume', id, id, settings]]]);
+  await restore(machines[1], machines[0]);
+  driver.apply(['worker', 'key', ['away', 0]]);
+  driver.apply(['publish', ids, [0, 1]], 1, Buffer.of(0));
+  driver.apply(['worker', 'key', ['back']]);
+  const delivered = machines.map(({ state }) => Array.from(state.holds.values(), ({ queue }) => queue.queue.name));
+  expect(delivered).toEqual(machines.map(() => ['first', 'second']));
+});
+
 /** Creates queues with `count` messages each, on two replicas of the given shard version. */
 function filled(version: number, queues: number, count: number, settings: QueueSettings = {}) {
   const machines = [new ShardMachine(0, 1 << 30), new ShardMachine(0, 1 << 30)];

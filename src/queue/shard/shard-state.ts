@@ -2,14 +2,18 @@
  * The replicated state of one shard: its queues, and the sessions that use them. It is a pure function of the log. Messages are
  * assigned to consumers here, so a new leader knows every unsettled delivery.
  */
-import { isRevisable, revisionOf } from '../contract/revisions.js';
-import { type WorkerCommand, type WorkerSession, WorkerSessions, type WorkerStep } from './worker-sessions.js';
+
+import type { LogTime } from '../../conventions/log-time.js';
 import { type Entry, invariant } from '../../main.js';
+import { ownBuffers } from '../contract/own-buffers.js';
+import { isRevisable, revisionOf } from '../contract/revisions.js';
+import { SequenceMap } from '../contract/sequence-map.js';
+import type { DeadLetterReason, Queue, QueueAdjustment, QueueSettings, RemoteClient } from '../contract/types.js';
 import { BlockMemory } from './block-memory.js';
 import { Heap } from './heap.js';
+import { LetterOutbox, reasonOf } from './letter-outbox.js';
 import { MessageList } from './message-list.js';
 import { type MessageRef, NO_CHUNKS, relocate } from './message-ref.js';
-import { LetterOutbox, reasonOf } from './letter-outbox.js';
 import {
   type Consumer,
   type Hold,
@@ -33,14 +37,11 @@ import {
   MAX_SHARDS,
   type Notice,
   type Outcome,
-  type ShardErrorCode,
   type Settlement,
   type ShardCommand,
+  type ShardErrorCode,
 } from './shard-commands.js';
-import { ownBuffers } from '../contract/own-buffers.js';
-import { SequenceMap } from '../contract/sequence-map.js';
-import type { DeadLetterReason, Queue, QueueAdjustment, QueueSettings, RemoteClient } from '../contract/types.js';
-import type { LogTime } from '../../conventions/log-time.js';
+import { type WorkerCommand, type WorkerSession, WorkerSessions, type WorkerStep } from './worker-sessions.js';
 
 /**
  * The work limit for timers, length limits, deletions and ending sessions, in messages; a queue counts as several. Remaining work
@@ -295,7 +296,8 @@ export class ShardState implements QueueHost {
       hold.queue.endHold(hold, 'unseen', entry.time);
       changed.add(hold.queue);
     }
-    for (const state of changed) this.#changed(state);
+    // A snapshot does not keep the order of a session's consumers, and every replica must give the deliveries the same numbers.
+    for (const state of [...changed].sort((a, b) => a.queue.id - b.queue.id)) this.#changed(state);
     if (step[0] !== 'end') return undefined;
     this.workers.delete(worker);
     return this.endSession(worker.id, entry);
