@@ -2,16 +2,17 @@
  * Serves `varve queue` requests on any node that runs the queue engine, over a channel open to administrators. They need no right on a
  * queue, but a deny rule stops them.
  */
-import { isRevisable, REVISABLE, revisionOf, withRevision } from './contract/revisions.js';
-import { NO_CLIENT, type Origin, pinId } from '../concurrency/change-origin.js';
+
 import { isDeepStrictEqual } from 'node:util';
-import { type FullClientAccess, type Node, type Operation, Pacer, type Resource, VarveError } from '../main.js';
 import { DECLARABLE_NAME, isBrokersOwn, placeOf } from '../access/queue-names.js';
+import { NO_CLIENT, type Origin, pinId } from '../concurrency/change-origin.js';
 import { check, checkFields, integer, invalid } from '../errors/arguments.js';
+import { type FullClientAccess, type Node, type Operation, Pacer, type Resource, VarveError } from '../main.js';
 import { firstBySize, NAME } from './contract/arguments.js';
-import { type Requester, requireRights, RIGHT_TO_READ_INTERNAL } from './contract/rights.js';
+import { isRevisable, REVISABLE, revisionOf, withRevision } from './contract/revisions.js';
+import { type Requester, RIGHT_TO_READ_INTERNAL, requireRights } from './contract/rights.js';
 import type { Message, Queue, QueuedMessage, QueueSettings, QueueStats, Topology } from './contract/types.js';
-import { withDeclarer } from './declarers.js';
+import { addDeclarer, rightsToForward, withDeclarer } from './declarers.js';
 import type { Engine } from './engine.js';
 import { redriveHead } from './redrive.js';
 import type { QueueUsage } from './shard/shard-machine.js';
@@ -111,14 +112,14 @@ export function serveAdministration(node: Node, engine: Engine): void {
 class Administration implements AdminRequests, Requester {
   readonly access: Requester['access'];
   readonly origin: Origin;
-  readonly #nodeId: number;
+  readonly #node: Node;
   readonly #engine: Engine;
   readonly #pacer: Pacer;
 
   constructor(node: Node, engine: Engine, pacer: Pacer, client: Denials) {
     this.access = { ...client, allows: (operation, resource) => !client.isDenied(operation, resource), principal: '' };
     this.origin = client.origin;
-    this.#nodeId = node.options.nodeId;
+    this.#node = node;
     this.#pacer = pacer;
     this.#engine = engine;
   }
@@ -129,7 +130,7 @@ class Administration implements AdminRequests, Requester {
   }
 
   node(): number {
-    return this.#nodeId;
+    return this.#node.options.nodeId;
   }
 
   async list(after: string): Promise<QueueSummary[]> {
@@ -232,6 +233,9 @@ class Administration implements AdminRequests, Requester {
         `queue ${JSON.stringify(name)} was changed by another client: look at it, and repeat`,
       );
     this.access.changed?.('altered', { type: 'queue', name }, changes);
+    // The client that declared the queue may have no right on the new target.
+    const rights = changes.deadLetter && rightsToForward(name, changes.deadLetter.queue);
+    if (rights) await addDeclarer(this.#node, this.#engine.topology, queue, this.access, rights);
     return wanted;
   }
 

@@ -6,8 +6,8 @@
  */
 import { supports } from '../conventions/features.js';
 import { type FullClientAccess, type Node, VarveError } from '../main.js';
-import type { Queue, QueueSettings, Topology } from './contract/types.js';
 import { deniedTargetsOf, hasRight, type Requester, type Right, requireRights } from './contract/rights.js';
+import type { Queue, QueueSettings, Topology } from './contract/types.js';
 
 /** How many clients that redeclare a queue are remembered: enough for credentials that overlap during a rotation. */
 const LATER_DECLARERS = 8;
@@ -64,7 +64,7 @@ export async function addDeclarer(
   if (known.length === 0 || known.includes(client.principal) || !hasAll(client, rights)) return;
   // Compare user names: a principal includes the client's address, and one user's many hosts must not fill all entries.
   const accessOf = (principal: string): FullClientAccess => node.security.accessOfPrincipal(principal);
-  const [name] = accessOf(client.principal).names;
+  const name = client.principal === ADMINISTRATOR ? ADMINISTRATOR : accessOf(client.principal).names[0];
   if (known.map(accessOf).some((other) => other.names[0] === name && hasAll(other, rights))) return;
   const value = declarerFor(node, client) ?? ADMINISTRATOR;
   for (const key of keysOf(queue)) {

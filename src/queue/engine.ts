@@ -1,11 +1,12 @@
 /** The queue engine on one node: turns the public calls into commands of shards. */
-import { callSafely } from '../diagnostics/callback-errors.js';
-import { NodeJobs, unknownQueue } from './node-jobs.js';
-import { DeclarationWarnings, isRevisable, withRevision } from './contract/revisions.js';
+
 import { NO_CLIENT, type Origin } from '../concurrency/change-origin.js';
 import { FEATURES, supports } from '../conventions/features.js';
-import { type AbortOptions, type Node, VarveError } from '../main.js';
+import { callSafely } from '../diagnostics/callback-errors.js';
 import { BOOLEAN, check, checkFields, FUNCTION, integer, invalid, isObject, oneOf } from '../errors/arguments.js';
+import { type AbortOptions, type Node, VarveError } from '../main.js';
+import { Adjustments } from './adjustments.js';
+import { LocalConsumer } from './consumer.js';
 import {
   checkConsumer,
   checkDeclaration,
@@ -22,40 +23,7 @@ import {
 } from './contract/arguments.js';
 import type { OwnerConnection } from './contract/connections.js';
 import { BODY_BYTES_CEILING, LIMITS } from './contract/message-format.js';
-import { Adjustments } from './adjustments.js';
-import { LocalConsumer } from './consumer.js';
-import { Departures } from './departures.js';
-import { DiskAlarm, TOPOLOGY_TOPIC } from './disk-alarm.js';
-import type { SessionWait } from './lost-connections.js';
-import { Owner } from './owner.js';
-import { ReconnectingConsumer } from './reconnecting-consumer.js';
-import { type Candidate, redriveHead } from './redrive.js';
-import { renewOnReturn } from './renewals.js';
-import {
-  type AnswerOf,
-  type MessageRow,
-  type Place,
-  placeOf,
-  redeliveriesOf,
-  type ShardErrorCode,
-  shardOf,
-} from './shard/shard-commands.js';
-import {
-  dueDateOf,
-  type BrowsePage,
-  type BrowsePosition,
-  type InspectedPage,
-  type Inspection,
-  PEEK_BYTES,
-  type QueueUsage,
-  type ShardQuestion,
-} from './shard/shard-machine.js';
-import { ShardDuties } from './shard-duties.js';
-import { type Encoded, encode } from './shard-session.js';
-import { type Shard, Shards } from './shards.js';
-import { withMessage } from './stored-message.js';
-import { TopologyCopy } from './topology/topology-copy.js';
-import { commitTransaction } from './transactions.js';
+import { DeclarationWarnings, isRevisable, withRevision } from './contract/revisions.js';
 import type {
   ConsumeOptions,
   DeadLetterRouter,
@@ -85,6 +53,39 @@ import type {
   QueueWorker,
   WorkOptions,
 } from './contract/worker-types.js';
+import { Departures } from './departures.js';
+import { DiskAlarm, TOPOLOGY_TOPIC } from './disk-alarm.js';
+import type { SessionWait } from './lost-connections.js';
+import { NodeJobs, unknownQueue } from './node-jobs.js';
+import { Owner } from './owner.js';
+import { ReconnectingConsumer } from './reconnecting-consumer.js';
+import { type Candidate, redriveHead } from './redrive.js';
+import { renewOnReturn } from './renewals.js';
+import {
+  type AnswerOf,
+  type MessageRow,
+  type Place,
+  placeOf,
+  redeliveriesOf,
+  type ShardErrorCode,
+  shardOf,
+} from './shard/shard-commands.js';
+import {
+  type BrowsePage,
+  type BrowsePosition,
+  dueDateOf,
+  type InspectedPage,
+  type Inspection,
+  PEEK_BYTES,
+  type QueueUsage,
+  type ShardQuestion,
+} from './shard/shard-machine.js';
+import { ShardDuties } from './shard-duties.js';
+import { type Encoded, encode } from './shard-session.js';
+import { type Shard, Shards } from './shards.js';
+import { withMessage } from './stored-message.js';
+import { TopologyCopy } from './topology/topology-copy.js';
+import { commitTransaction } from './transactions.js';
 import { Worker } from './worker.js';
 
 export { TOPOLOGY_TOPIC };
@@ -496,7 +497,7 @@ export class Engine implements NodeQueues {
       );
     } catch (error) {
       if (['DISK_FULL', 'OVERLOADED', 'TRANSACTION_ABORTED'].includes((error as VarveError).code)) {
-        for (const { queues, message } of transaction.publish ?? []) this.#noteRefusal(queues, message);
+        for (const { queues, message } of transaction.publish ?? []) this.noteRefusal(queues, message);
       }
       throw error;
     }
@@ -637,7 +638,7 @@ export class Engine implements NodeQueues {
   ): Promise<AnswerOf<'publish'>> {
     checkMessage(message);
     if (this.#isFull) {
-      this.#noteRefusal(queues, message);
+      this.noteRefusal(queues, message);
       throw this.blockedError();
     }
     if (Array.isArray(queues) && queues.length === 1) {
@@ -692,7 +693,7 @@ export class Engine implements NodeQueues {
   }
 
   /** Records a refused sequence number, or the producer's later messages would make the retry look like a duplicate. */
-  #noteRefusal(queues: readonly Queue[], { producer, sequence }: Message): void {
+  noteRefusal(queues: readonly Queue[], { producer, sequence }: Pick<Message, 'producer' | 'sequence'>): void {
     if (producer === undefined || !supports(this.#node.cluster.view.featureLevel, 'shard-version-2')) return;
     check('producer', producer, NAME);
     check('sequence', sequence, integer(0));

@@ -63,14 +63,15 @@ export class WorkerLeases {
     return lease;
   }
 
-  /** Submits a step that takes back the deliveries after `lease.lastSent`. */
+  /** Submits a step that takes back deliveries. @returns its outcome, which the caller may ignore */
   recall(leader: Leader, { key }: WorkerSession, lease: Lease, step: WorkerStep): Promise<unknown> {
     // A step fails only if this node stops leading or its disk is full. A later check, or the next leader, then repeats it.
-    const recall = Promise.allSettled([lease.recall, leader.submit(['worker', key, step])]).then(() => {
+    const outcome = leader.submit(['worker', key, step]);
+    const recall = Promise.allSettled([lease.recall, outcome]).then(() => {
       if (lease.recall === recall) lease.recall = undefined;
     });
     lease.recall = recall;
-    return recall;
+    return outcome;
   }
 
   /** Checks the leases for as long as this node leads the shard, and the shard has worker sessions. */

@@ -136,6 +136,20 @@ test('publishes are stored once and in order through kills and freezes of the le
     expect(stored.map(({ message }) => Number(message.body))).toEqual(results.map((_, i) => i));
   }));
 
+test("a message with the program's own sequence is stored once, also if it is resent behind later ones", () =>
+  simulate(1, async (cluster) => {
+    const { queues, cut } = await cluster.queueClient({ requestTimeoutMs: 2000 });
+    await queues.declare('jobs');
+    const publish = (sequence: number) => queues.publish('jobs', { body: `${sequence}`, producer: 'web', sequence });
+    await publish(1);
+    cut(true);
+    await expect(publish(2)).rejects.toThrow(/timed out/);
+    await cluster.sleep(60_000);
+    cut(false);
+    for (const sequence of [3, 4, 2, 1, 2, 3, 4]) await publish(sequence);
+    expect((await queues.peek('jobs', 9)).map(({ message }) => Number(message.body))).toEqual([1, 3, 4, 2]);
+  }));
+
 test('a worker continues with a new queue of its name, and gets a message larger than a response', () =>
   simulate(1, async (cluster) => {
     const { queues, runs } = await holdingWorker(cluster);
@@ -155,6 +169,21 @@ test('a worker continues with a new queue of its name, and gets a message larger
     await cluster.until(() => runs.length === 2);
     expect(runs[1].job.message.body.equals(body)).toBe(true);
   }));
+
+test("a node's limit of workers also bounds their deliveries", () =>
+  simulate(
+    1,
+    async (cluster) => {
+      const { queues } = await cluster.queueClient();
+      await queues.declare('jobs');
+      const work = (concurrency: number) => queues.work('jobs', () => {}, { concurrency });
+      await expect(work(10_000_000)).rejects.toMatchObject({ code: 'INVALID_ARGUMENT', message: /65536/ });
+      await work(65_536);
+      await expect(work(65_536)).rejects.toThrow(/this node serves 1025 workers/);
+      await work(100);
+    },
+    { memoryLimitBytes: 64 << 20 },
+  ));
 
 test("a node refuses workers beyond its limit, and a killed process's workers stop counting", () =>
   simulate(

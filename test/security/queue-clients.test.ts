@@ -1,6 +1,8 @@
 /** The rights of queue clients, by the names in their certificates. */
 import { expect, onTestFinished, test } from 'vitest';
+import { QueueClient } from '../../src/cli/queue/queue-client.js';
 import { Admin } from '../../src/main.js';
+import { QueueLink } from '../../src/queue/client/queue-link.js';
 import { openQueues, queueMachines } from '../../src/queue/main.js';
 import { eventually, startCluster } from '../cluster/harness.js';
 import { sharedDirectory } from '../temporary-directory.js';
@@ -10,6 +12,7 @@ const authority = new Authority(sharedDirectory());
 
 async function start(rights: Record<string, string[]>) {
   const authorize = ({ names, operation, resource }) =>
+    names.includes('CN:operator') ||
     names.some((name) => rights[name.replace('CN:', '')]?.includes(`${operation} ${resource?.name}`));
   const cluster = await startCluster(1, (id) => ({ tls: authority.node(id), machines: queueMachines(), authorize }));
   const engine = await openQueues(cluster.node(1), { shards: 1 });
@@ -22,7 +25,12 @@ async function start(rights: Record<string, string[]>) {
     onTestFinished(() => queues.close());
     return queues;
   }
-  return { engine, clientOf };
+  function linkOf(name: string) {
+    const link = new QueueLink({ brokers: [`127.0.0.1:${cluster.peers[0].port}`], tls: authority.client(name) });
+    onTestFinished(() => link.close());
+    return link;
+  }
+  return { engine, clientOf, linkOf, node: cluster.node(1), port: cluster.peers[0].port };
 }
 
 test('each call needs its right on its queue, and a refusal does not tell whether a queue exists', async () => {
@@ -90,4 +98,56 @@ test('a worker whose right is revoked gets no further job', async () => {
   await engine.publish('mail', { body: 'after' });
   await eventually(async () => expect(await engine.stats('mail')).toMatchObject({ ready: 1, consumers: 0 }));
   expect(bodies).toEqual(['before']);
+});
+
+const SESSION = [0, 'a'.repeat(24)];
+
+test('a revoked worker is told so, and its job returns, also if the response with that job was lost', async () => {
+  const { engine, linkOf, node } = await start({ worker: ['consume mail'] });
+  const { queue } = await engine.declare('mail');
+  await engine.publish('mail', { body: 'job' });
+  const link = linkOf('worker');
+  const after = await link.call(['open', SESSION, 30_000, 'mail']);
+  await link.call(['consume', SESSION, 1, queue.id, 1]);
+  expect((await link.call(['poll', SESSION, after, 1000])).deliveries).toHaveLength(1);
+
+  const admin = new Admin({ node });
+  onTestFinished(() => admin.close());
+  const rule = { who: 'CN:worker', may: 'consume', on: 'queue', name: 'mail', isPrefix: false, isDeny: true };
+  await admin.changeAccess([{ type: 'add-rule', rule }]);
+  expect(await link.call(['poll', SESSION, after, 1000])).toMatchObject({ deliveries: [], ended: [[1, 'denied']] });
+  expect(await engine.peek('mail', 1)).toMatchObject([{ failures: 0 }]);
+});
+
+test('a client without a right cannot take the room of workers', async () => {
+  const { engine, linkOf } = await start({});
+  await engine.declare('mail');
+  await expect(linkOf('stranger').call(['open', SESSION, 30_000, 'mail'])).rejects.toMatchObject({
+    code: 'NOT_AUTHORIZED',
+  });
+});
+
+test('a dead-letter target that keeps its messages in a topic needs the right on that topic', async () => {
+  const { engine, clientOf } = await start({ owner: ['admin mail', 'consume mail', 'produce events'] });
+  for (const name of ['mail', 'events']) await engine.declare(name);
+  engine.topicQueues = {
+    topicOf: ({ name }) => (name === 'events' ? 'orders' : undefined),
+    authorize(requester, operation) {
+      throw requester.refusal(operation, { type: 'topic', name: 'orders' });
+    },
+  };
+  const revised = (await clientOf('owner')).declare('mail', { revision: 1, deadLetter: { queue: 'events' } });
+  await expect(revised).rejects.toThrow(/produce on topic "orders" is denied/);
+});
+
+test("an operator's dead-letter target gets the letters of a queue whose declarer has no right on it", async () => {
+  const { engine, clientOf, port } = await start({ app: ['admin mail', 'consume mail', 'produce failed'] });
+  await (await clientOf('app')).declare('mail', { deadLetter: { queue: 'failed' } });
+  const operator = new QueueClient({ brokers: [`127.0.0.1:${port}`], tls: authority.client('operator') });
+  onTestFinished(() => operator.close());
+  await operator.connect(false);
+  await operator.change('alter', 'mail', { deadLetter: { queue: 'audit' } });
+  await engine.publish('mail', { body: 'job' });
+  await engine.work('mail', (job) => job.reject());
+  await eventually(async () => expect(await engine.stats('audit')).toMatchObject({ ready: 1 }));
 });

@@ -6,7 +6,7 @@ import { VarveError } from '../../main.js';
 import type { DeliveryPage, SentDelivery, SessionName } from '../contract/client-calls.js';
 import { withRevision } from '../contract/revisions.js';
 import type { Queue } from '../contract/types.js';
-import type { CommandOf, MessageRow, Outcome } from '../shard/shard-commands.js';
+import { type CommandOf, type MessageRow, type Outcome, shardOf } from '../shard/shard-commands.js';
 import { type DeliveryHost, HeldDelivery, SETTLE_DELIVERIES } from '../shard-session.js';
 import type { JobListener, Subscription } from '../worker.js';
 import { ClientConsumer } from './client-consumer.js';
@@ -40,12 +40,13 @@ export class ClientSession implements DeliveryHost {
   #after = 0;
   #unsent: Settlements | undefined;
 
-  constructor(link: QueueLink, shard: number, leaseMs: number, onError: (error: Error) => void) {
+  constructor(link: QueueLink, firstQueue: Queue, leaseMs: number, onError: (error: Error) => void) {
+    const shard = shardOf(firstQueue.id);
     this.#link = link;
     this.#name = [shard, link.lifetime.environment.randomBytes(12).toString('hex')];
     this.#leaseMs = leaseMs;
     this.#onError = onError;
-    this.#opened = link.call<'open'>(['open', this.#name, leaseMs], { shard }).then((after) => {
+    this.#opened = link.call<'open'>(['open', this.#name, leaseMs, firstQueue.name], { shard }).then((after) => {
       this.#after = after;
       void this.#poll();
     });

@@ -93,7 +93,7 @@ class QueueClient implements Queues {
     const sent =
       producer === undefined
         ? ([bytes, this.#producer, this.#sequence++, true] as const)
-        : ([bytes, producer, sequence!, isProducerUnique === true] as const);
+        : ([bytes, producer, sequence!, isProducerUnique === true, true] as const);
     const publishTo = async (target: QueueTarget): Promise<boolean | 'duplicate'> => {
       try {
         const result = await this.#publisherOf(target[0]).publish(target, sent);
@@ -137,11 +137,13 @@ class QueueClient implements Queues {
 
   async redrive(queue: string | Queue, options: Parameters<Queues['redrive']>[1] = {}): Promise<number> {
     checkRedrive(options);
+    // Every round names the queue by its id, so that none goes on with a new queue of that name.
+    const source = typeof queue === 'string' ? await this.#link.call<'find'>(['find', targetOf(queue)[0]]) : queue;
     // Only the messages that are ready now are moved: any that fail again return to the tail, which could go on for ever.
-    const limit = Math.min(options.limit ?? Infinity, (await this.stats(queue)).ready);
+    const limit = Math.min(options.limit ?? Infinity, (await this.stats(source)).ready);
     let moved = 0;
     for (let count = 1; count > 0 && moved < limit; moved += count)
-      count = await this.#link.change<'redrive'>(['redrive', targetOf(queue), options.to ?? null, limit - moved]);
+      count = await this.#link.change<'redrive'>(['redrive', targetOf(source), options.to ?? null, limit - moved]);
     return moved;
   }
 
@@ -206,7 +208,7 @@ class ClientJobs implements JobSource {
     if (this.isClosed) throw new VarveError('CLOSED', 'the queues are closed');
     const shard = shardOf(queue.id);
     if (this.#sessions.get(shard)?.isEnded !== false)
-      this.#sessions.set(shard, new ClientSession(this.#link, shard, this.#leaseMs, this.onError));
+      this.#sessions.set(shard, new ClientSession(this.#link, queue, this.#leaseMs, this.onError));
     return this.#sessions.get(shard)!.subscribe(queue, listener);
   }
 

@@ -2,15 +2,17 @@
  * The requests of a queue client (client/) to a node (service/). Each is `[name, ...arguments]`, on the channel `CLIENT_CHANNEL`. Clients of
  * every release keep working, so requests can only be added or extended. Messages travel in their stored form: message-format.ts.
  */
+
+import type { WallTime } from '../../conventions/log-time.js';
 import type { VarveError } from '../../main.js';
 import type { Revision } from './revisions.js';
 import type { Declaration, Queue, QueuedMessage, QueueSettings, QueueStats } from './types.js';
-import type { WallTime } from '../../conventions/log-time.js';
 
 export const CLIENT_CHANNEL = 'queue-clients';
 /** The limit on a client's message, and on the messages of one request or response, which must fit a frame of 4 MiB. */
 export const CLIENT_MESSAGE_BYTES = 3 * 1024 * 1024;
 export const CLIENT_BATCH_MESSAGES = 1000;
+export const MAX_CLIENT_CONCURRENCY = 65_536;
 export const LEASE_MS = { min: 1000, default: 30_000, max: 3_600_000 };
 
 /** A queue's name, with its id if the caller means only that queue. */
@@ -18,7 +20,14 @@ export type QueueTarget = readonly [name: string, id?: number];
 /** A worker session: its shard, and the client's random name for it. */
 export type SessionName = readonly [shard: number, key: string];
 
-export type SentMessage = readonly [bytes: Buffer, producer: string, sequence: number, isProducerUnique?: boolean];
+export type SentMessage = readonly [
+  bytes: Buffer,
+  producer: string,
+  sequence: number,
+  isProducerUnique?: boolean,
+  /** The program has numbered the message itself, and so may later send an earlier number whose publish has failed. */
+  isNumberedByProgram?: boolean,
+];
 export type Refusal = readonly [code: VarveError['code'], message: string];
 /** False if the queue was full. */
 export type PublishResult = boolean | 'duplicate' | Refusal;
@@ -65,8 +74,8 @@ export interface QueueCalls {
 
 /** Only the shard's leader answers these. All but `open` and `end` fail with SESSION_EXPIRED once the session has ended. */
 export interface WorkerCalls {
-  /** @returns the `after` of the first poll */
-  open(session: SessionName, leaseMs: number): number;
+  /** Needs a right on the queue, since a session takes room on the nodes. @returns the `after` of the first poll */
+  open(session: SessionName, leaseMs: number, firstQueue: string): number;
   consume(session: SessionName, consumer: number, queue: number, prefetch: number): void;
   /** Waits for the deliveries after a number, and renews the lease. A client has one poll of a session at a time. */
   poll(session: SessionName, after: number, waitMs: number): DeliveryPage;

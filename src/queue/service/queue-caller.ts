@@ -13,6 +13,8 @@ const HELD_BYTES = { connection: 16 * MIB, node: 128 * MIB };
 /** A node allows one worker or worker session for each this many bytes of its memory limit, but at least `MIN_WORKERS`. */
 const LIMIT_BYTES_PER_WORKER = 16 * 1024;
 const MIN_WORKERS = 4096;
+/** A worker counts once for each this much of its concurrency, since every replica remembers each of its deliveries. */
+const DELIVERIES_PER_WORKER = 64;
 
 /** What a channel tells of a client. `access` is the same object for all requests of a connection. */
 export interface ChannelClient {
@@ -101,23 +103,26 @@ export class QueueCaller implements Requester {
   }
 
   /** Checks that the shards on this node have room for another worker. One user gets half of it. @throws VarveError OVERLOADED */
-  admitWorker({ shards }: Engine): void {
+  admitWorker({ shards }: Engine, concurrency = 1): void {
     const { user } = this;
+    const weightOf = (prefetch: number): number => Math.ceil(prefetch / DELIVERIES_PER_WORKER);
     let [all, own] = [0, 0];
     for (const { handle } of shards.all) {
       const state = handle.local?.machine.state;
       for (const worker of state?.workers.values() ?? []) {
-        const count = 1 + worker.ended.length + state!.sessions.get(worker.id)!.consumers.size;
+        let count = 1 + worker.ended.length;
+        for (const { prefetch } of state!.sessions.get(worker.id)!.consumers.values()) count += weightOf(prefetch);
         all += count;
         if (worker.user === user) own += count;
       }
     }
     const limit = Math.floor(Math.max(MIN_WORKERS, this.#node.memory.limitBytes / LIMIT_BYTES_PER_WORKER));
-    if (all < limit && own < limit / 2) return;
+    const added = weightOf(concurrency);
+    if (all + added <= limit && own + added <= limit / 2) return;
     const problem = `this node serves ${all} workers and worker sessions, ${own} of them for this client's user`;
     throw new VarveError(
       'OVERLOADED',
-      `${problem}; the limits are ${limit} and half of that. Raise the concurrency of fewer workers`,
+      `${problem}; the limits are ${limit} and half of that. A worker counts once for each ${DELIVERIES_PER_WORKER} of its concurrency`,
     );
   }
 }

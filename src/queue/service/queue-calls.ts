@@ -57,6 +57,8 @@ export class QueueService implements Served<Omit<QueueCalls, 'route' | 'start'>>
       // Dead-lettering shows this queue's messages to the readers of its target.
       caller.require('consume', name);
       caller.require('produce', target);
+      const existing = engine.topology.queue(target);
+      if (existing !== undefined) engine.topicQueues?.authorize?.(caller, 'produce', existing);
     }
     const declarer = declarerFor(this.#node, caller.access, target !== undefined);
     const { queue, isNew, stats } = await engine.declareFor(NO_CLIENT, name, withDeclarer(settings, declarer));
@@ -134,10 +136,13 @@ export class QueueService implements Served<Omit<QueueCalls, 'route' | 'start'>>
   }
 
   /** @throws only errors after which the batch must be sent again */
-  async #publishOne(queue: Queue, [bytes, producer, sequence, isProducerUnique]: SentMessage): Promise<PublishResult> {
+  async #publishOne(queue: Queue, sent: SentMessage): Promise<PublishResult> {
+    const [bytes, producer, sequence, isProducerUnique, isNumberedByProgram] = sent;
     try {
       let result: PublishResult | undefined;
       const message = { ...decoded(bytes), producer, sequence, isProducerUnique };
+      // A node cannot tell a skipped number from one that never reached it, so a gap must not count as stored.
+      if (isNumberedByProgram && sequence > 0) this.#engine.noteRefusal([queue], { producer, sequence: sequence - 1 });
       const isStored = await this.#engine.publish([queue], message, { onDuplicate: () => (result = 'duplicate') });
       return result ?? isStored;
     } catch (error) {

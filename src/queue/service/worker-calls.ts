@@ -7,6 +7,7 @@ import {
   CLIENT_MESSAGE_BYTES,
   type DeliveryPage,
   LEASE_MS,
+  MAX_CLIENT_CONCURRENCY,
   type SentDelivery,
   type Served,
   type SessionName,
@@ -21,8 +22,8 @@ import { CHUNK_BYTES, type Outcome, type Settlement, type ShardErrorCode } from 
 import type { WorkerCommand, WorkerSession } from '../shard/worker-sessions.js';
 import { leadingMachine } from '../shard-reader.js';
 import { MAX_DETAIL_LENGTH, SETTLE_DELIVERIES } from '../shard-session.js';
-import type { QueueCaller } from './queue-caller.js';
 import type { Leader, Lease } from '../worker-leases.js';
+import type { QueueCaller } from './queue-caller.js';
 
 const NUMBER = integer(0);
 const KEY: Rule = { expected: '24 hex digits', test: (key) => typeof key === 'string' && /^[0-9a-f]{24}$/.test(key) };
@@ -59,7 +60,8 @@ export class WorkerService implements Served<WorkerCalls> {
     this.#caller = caller;
   }
 
-  async open(session: SessionName, leaseMs: number): Promise<number> {
+  async open(session: SessionName, leaseMs: number, firstQueue: string): Promise<number> {
+    this.#caller.require('any', firstQueue);
     check('leaseMs', leaseMs, integer(LEASE_MS.min, LEASE_MS.max));
     const leader = this.leaderOf(session);
     const { state } = leader.machine;
@@ -71,12 +73,12 @@ export class WorkerService implements Served<WorkerCalls> {
   async consume(session: SessionName, consumer: number, queue: number, prefetch: number): Promise<void> {
     check('consumer', consumer, NUMBER);
     check('queue', queue, NUMBER);
-    check('concurrency', prefetch, integer(1));
+    check('concurrency', prefetch, integer(1, MAX_CLIENT_CONCURRENCY));
     const found = this.#find(session);
     const known = found.leader.machine.state.queues.get(queue)?.declared;
     if (known === undefined) throw new VarveError('UNKNOWN_QUEUE', `the queue ${DELETED}`);
     this.#caller.requireOnQueue(this.#engine, 'consume', known);
-    this.#caller.admitWorker(this.#engine);
+    this.#caller.admitWorker(this.#engine, prefetch);
     // The node keeps no bodies for a client, so its prefetch alone limits it, and no credit does.
     const settings = { prefetch, priority: 0, isExclusive: false, limit: Number.MAX_SAFE_INTEGER };
     const refusal = (await this.#run(found, ['consume', queue, consumer, settings])) as ShardErrorCode | null;
@@ -106,7 +108,13 @@ export class WorkerService implements Served<WorkerCalls> {
           continue;
         }
         const { holds, isWhole } = holdsAfter(found, after);
-        if (this.#cancelDenied(found, holds)) continue;
+        const denied = this.#deniedConsumers(found, holds);
+        if (denied.length > 0) {
+          // The client has none of the deliveries after its own number, even if an earlier response had them.
+          const { leases } = this.#engine.shards.all[session[0]]!;
+          await Promise.all(denied.map((consumer) => leases.recall(leader, worker, lease, ['deny', consumer, after])));
+          continue;
+        }
         const leftMs = Math.ceil(deadline - environment.monotonic());
         if (holds.length > 0 || worker.ended.length > 0 || leftMs <= 0) {
           const next = isWhole ? Math.max(after, leader.machine.state.last.delivery) : holds.at(-1)!.number;
@@ -204,8 +212,8 @@ export class WorkerService implements Served<WorkerCalls> {
     return answer;
   }
 
-  /** Removes the consumers whose queues the client may no longer read. @returns whether there were any */
-  #cancelDenied({ leader, worker, lease }: Found, holds: readonly Hold[]): boolean {
+  /** The consumers whose queues the client may no longer read. */
+  #deniedConsumers({ leader, worker, lease }: Found, holds: readonly Hold[]): number[] {
     const { queues, sessions } = leader.machine.state;
     const now = this.#lifetime.environment.monotonic();
     const checked = new Map(holds.map(({ id, queue }) => [id, queue.declared]));
@@ -214,10 +222,7 @@ export class WorkerService implements Served<WorkerCalls> {
         checked.set(id, queues.get(queue)!.declared);
       lease.authorizedAt = now;
     }
-    const denied = [...checked].filter(([, { name }]) => !this.#caller.may('consume', name));
-    const { leases } = this.#engine.shards.all[leader.machine.state.index]!;
-    for (const [consumer] of denied) void leases.recall(leader, worker, lease, ['deny', consumer, lease.lastSent]);
-    return denied.length > 0;
+    return [...checked].filter(([, { name }]) => !this.#caller.may('consume', name)).map(([consumer]) => consumer);
   }
 
   async #page({ leader, worker, lease }: Found, holds: readonly Hold[], after: number): Promise<DeliveryPage> {
@@ -261,7 +266,8 @@ function holdsAfter({ leader, worker }: Found, after: number): { holds: Hold[]; 
   const holds: Hold[] = [];
   let bytes = 0;
   for (const hold of state.sessions.get(worker.id)!.holds.size === 0 ? [] : state.holds.values(after + 1)) {
-    if (hold.session !== worker.id) continue;
+    // A consumer that has ended keeps only deliveries that its client already has.
+    if (hold.session !== worker.id || state.consumerOf(hold) === undefined) continue;
     bytes += hold.message.size;
     if (holds.length === CLIENT_BATCH_MESSAGES || (holds.length > 0 && bytes > CLIENT_MESSAGE_BYTES))
       return { holds, isWhole: false };
