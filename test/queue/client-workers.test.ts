@@ -136,18 +136,32 @@ test('publishes are stored once and in order through kills and freezes of the le
     expect(stored.map(({ message }) => Number(message.body))).toEqual(results.map((_, i) => i));
   }));
 
-test("a message with the program's own sequence is stored once, also if it is resent behind later ones", () =>
+test.each(['the same', 'another'])(
+  'a numbered message whose publish failed is stored once, when %s client resends it behind later ones',
+  (which) =>
+    simulate(1, async (cluster) => {
+      const first = await cluster.queueClient({ requestTimeoutMs: 2000 });
+      let { queues } = first;
+      await queues.declare('jobs');
+      const publish = (sequence: number) => queues.publish('jobs', { body: `${sequence}`, producer: 'web', sequence });
+      await publish(1);
+      first.cut(true);
+      await expect(publish(2)).rejects.toThrow(/timed out/);
+      await cluster.sleep(60_000);
+      first.cut(false);
+      if (which === 'another') ({ queues } = await cluster.queueClient());
+      for (const sequence of [3, 4, 2, 1, 2, 3, 4]) await publish(sequence);
+      expect((await queues.peek('jobs', 9)).map(({ message }) => Number(message.body))).toEqual([1, 3, 4, 2]);
+    }),
+);
+
+test("gaps in a producer's numbers cost a shard no memory", () =>
   simulate(1, async (cluster) => {
-    const { queues, cut } = await cluster.queueClient({ requestTimeoutMs: 2000 });
+    const { queues } = await cluster.queueClient();
     await queues.declare('jobs');
-    const publish = (sequence: number) => queues.publish('jobs', { body: `${sequence}`, producer: 'web', sequence });
-    await publish(1);
-    cut(true);
-    await expect(publish(2)).rejects.toThrow(/timed out/);
-    await cluster.sleep(60_000);
-    cut(false);
-    for (const sequence of [3, 4, 2, 1, 2, 3, 4]) await publish(sequence);
-    expect((await queues.peek('jobs', 9)).map(({ message }) => Number(message.body))).toEqual([1, 3, 4, 2]);
+    for (let i = 1; i < 20; i++) await queues.publish('jobs', { body: 'job', producer: 'web', sequence: 10 * i });
+    const { archive } = cluster.sim(1).node.machine('__queue_shards', 0).local.machine.state;
+    expect([...archive.snapshot()]).toEqual([]);
   }));
 
 test('a worker continues with a new queue of its name, and gets a message larger than a response', () =>

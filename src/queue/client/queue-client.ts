@@ -93,7 +93,7 @@ class QueueClient implements Queues {
     const sent =
       producer === undefined
         ? ([bytes, this.#producer, this.#sequence++, true] as const)
-        : ([bytes, producer, sequence!, isProducerUnique === true, true] as const);
+        : ([bytes, producer, sequence!, isProducerUnique === true] as const);
     const publishTo = async (target: QueueTarget): Promise<boolean | 'duplicate'> => {
       try {
         const result = await this.#publisherOf(target[0]).publish(target, sent);

@@ -24,6 +24,9 @@ const REFUSALS: ReadonlySet<string> = new Set([
   'DISK_FULL',
 ]);
 
+/** Above this count, a publisher forgets which producers have had no failure. That costs each one more entry in the log. */
+const MAX_PRODUCERS = 1024;
+
 interface Waiting {
   readonly target: QueueTarget;
   readonly message: SentMessage;
@@ -37,6 +40,8 @@ export class QueuePublisher {
   /** The queue's shard, once a node has told it. Its leader stores messages without a further hop. */
   #shard: number | undefined;
   #sending: Promise<void> | undefined;
+  /** The producers that have sent a message since the last failure. Any other may have failed here, or in an earlier process. */
+  readonly #unbroken = new Set<string>();
   /** Resolves when the messages so far have their results. Never rejects. */
   lastResult: Promise<unknown> | undefined;
 
@@ -76,6 +81,14 @@ export class QueuePublisher {
     return waiting.splice(0, count);
   }
 
+  #marked(message: SentMessage): SentMessage {
+    const [bytes, producer, sequence, isProducerUnique = false] = message;
+    if (this.#unbroken.has(producer)) return message;
+    if (this.#unbroken.size === MAX_PRODUCERS) this.#unbroken.clear();
+    this.#unbroken.add(producer);
+    return [bytes, producer, sequence, isProducerUnique, true];
+  }
+
   async #send(batch: readonly Waiting[]): Promise<void> {
     const { target } = batch[0]!;
     let mayBeStored = false;
@@ -83,7 +96,7 @@ export class QueuePublisher {
       mayBeStored ||= !REFUSALS.has(code);
     };
     try {
-      const messages = batch.map(({ message }) => message);
+      const messages = batch.map(({ message }) => this.#marked(message));
       const [id, results] = await this.#link.call<'publish'>(['publish', target, messages], {
         shard: this.#shard,
         onFailure,
@@ -91,6 +104,7 @@ export class QueuePublisher {
       this.#shard = shardOf(id);
       for (const [i, { resolve }] of batch.entries()) resolve(results[i]!);
     } catch (cause) {
+      this.#unbroken.clear();
       const { code, message } = cause as VarveError;
       const unknown = `queue ${JSON.stringify(target[0])} may have stored the message: ${message}`;
       const error =

@@ -25,8 +25,8 @@ export type SentMessage = readonly [
   producer: string,
   sequence: number,
   isProducerUnique?: boolean,
-  /** The program has numbered the message itself, and so may later send an earlier number whose publish has failed. */
-  isNumberedByProgram?: boolean,
+  /** The publish of the producer's previous message may have failed, so the numbers that this one skips must not count as stored. */
+  mayFollowFailure?: boolean,
 ];
 export type Refusal = readonly [code: VarveError['code'], message: string];
 /** False if the queue was full. */

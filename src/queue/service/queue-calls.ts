@@ -137,12 +137,11 @@ export class QueueService implements Served<Omit<QueueCalls, 'route' | 'start'>>
 
   /** @throws only errors after which the batch must be sent again */
   async #publishOne(queue: Queue, sent: SentMessage): Promise<PublishResult> {
-    const [bytes, producer, sequence, isProducerUnique, isNumberedByProgram] = sent;
+    const [bytes, producer, sequence, isProducerUnique, mayFollowFailure] = sent;
     try {
       let result: PublishResult | undefined;
       const message = { ...decoded(bytes), producer, sequence, isProducerUnique };
-      // A node cannot tell a skipped number from one that never reached it, so a gap must not count as stored.
-      if (isNumberedByProgram && sequence > 0) this.#engine.noteRefusal([queue], { producer, sequence: sequence - 1 });
+      if (mayFollowFailure && sequence > 0) this.#engine.noteRefusal([queue], { producer, sequence: sequence - 1 });
       const isStored = await this.#engine.publish([queue], message, { onDuplicate: () => (result = 'duplicate') });
       return result ?? isStored;
     } catch (error) {
