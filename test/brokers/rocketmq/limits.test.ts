@@ -49,6 +49,15 @@ test.each(['%RETRY%inflating', 'not-yet-created'])('compressed sends to %s throt
   expect(peakBytes).toBeLessThan(5 * maxConnectionBytes);
 });
 
+test('a delayed retry is refused if its properties leave no room for its destination', async () => {
+  const { client } = await setUp();
+  const retries = `%RETRY%${'g'.repeat(120)}`;
+  const codeWith = async (bytes: number) =>
+    (await client.send(retries, 'again', { DELAY: 1, filler: 'x'.repeat(bytes) })).code;
+  expect([await codeWith(32_615), await codeWith(32_400)]).toEqual([13, 0]);
+  expect(await client.read(retries, 1)).toHaveLength(1);
+});
+
 test('long polls at one offset share a read, and end with their connection', async () => {
   const { client, topic } = await setUp();
   const read = vi.spyOn(broker.node.partition(topic, 0, { forward: true }), 'read');

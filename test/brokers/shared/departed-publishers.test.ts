@@ -11,7 +11,7 @@ import { Admin } from '../../../src/main.js';
 import { until } from '../../cluster/harness.js';
 import { ROOT } from '../../compatibility/release.mjs';
 import { sharedDirectory } from '../../temporary-directory.js';
-import { jsonFrame, sendFields } from '../rocketmq/client.js';
+import { jsonFrame, sendFields, TestClient } from '../rocketmq/client.js';
 import { amqpMethod, BODY, DIALECTS, TOPIC } from './raw-clients.js';
 
 const LISTENERS = ['kafka', 'amqp', 'mqtt', 'stomp', 'openwire', 'rocketmq', 'http'];
@@ -176,4 +176,21 @@ test('a held-up RocketMQ send that expects an answer is dropped if its client ha
   socket.write(Buffer.concat(times(rocketmqSend(0))));
   await expect.poll(records).toBe(before + 1 + MESSAGES);
   socket.destroy();
+});
+
+test('a RocketMQ consumer that has left is no member, although its heartbeat waited behind a held-up send', async () => {
+  const before = await records();
+  const beat = Buffer.from(JSON.stringify({ clientID: 'gone', consumerDataSet: [{ groupName: 'left' }] }));
+  const frames = [rocketmqSend(0)(1), jsonFrame({ code: Request.Heartbeat, opaque: 2 }, beat), rocketmqSend(2)(3)];
+  const { socket } = await open('rocketmq');
+  node.kill('SIGSTOP');
+  await new Promise((resolve) => socket.write(Buffer.concat(frames), resolve));
+  socket.resetAndDestroy();
+  await sleep(PAUSE_MS);
+  node.kill('SIGCONT');
+  await expect.poll(records).toBe(before + 1);
+  const client = new TestClient(ports.rocketmq);
+  await client.heartbeat('present', 'left');
+  expect(await client.members('left')).toEqual(['present']);
+  client.socket.destroy();
 });

@@ -1,9 +1,9 @@
 /** Group requests, by code: heartbeats and members (34, 35, 38, 46), offsets (14, 15) and queue locks (41, 42). */
 import { NO_CLIENT } from '../../../concurrency/change-origin.js';
-import type { Partition } from '../../../main.js';
-import type { RequestBudget } from '../../../listener/request-budget.js';
-import { quote, RemotingError, Status } from '../protocol/codes.js';
 import { isObject } from '../../../errors/arguments.js';
+import type { RequestBudget } from '../../../listener/request-budget.js';
+import type { Partition } from '../../../main.js';
+import { quote, RemotingError, Status } from '../protocol/codes.js';
 import { type Command, jsonBody, MAX_JSON_BYTES } from '../protocol/command.js';
 import { checkName, RETRY_PREFIX } from '../storage/names.js';
 import type { Broker, Handler } from './broker.js';
@@ -33,7 +33,9 @@ export const heartbeat: Handler = async (broker, client, request, budget) => {
   const clientId = clientIdOf(body['clientID']);
   client.transport.name = clientId;
   client.release = request.release;
-  if (!client.transport.closed) broker.directory.local.add(client);
+  // A heartbeat that has waited behind a held-up request must not rejoin the groups that its connection has left by closing.
+  if (client.transport.closed) return {};
+  broker.directory.local.add(client);
   const producers = new Set(listOf(body, 'producerDataSet').map(({ groupName }) => checkName('group', groupName)));
   const consumers = new Map(
     listOf(body, 'consumerDataSet').map((data) => [

@@ -1,8 +1,8 @@
 /** Requests, by code: sends (10, 310, 320), replies (324, 325), send-backs (36) and ending a transaction (37). */
 import { inflateSync } from 'node:zlib';
 import { refuseIfAbandoned } from '../../../concurrency/change-origin.js';
-import type { TopicView } from '../../../main.js';
 import type { RequestBudget } from '../../../listener/request-budget.js';
+import type { TopicView } from '../../../main.js';
 import { quote, RemotingError, Request, Status } from '../protocol/codes.js';
 import type { Command, Content } from '../protocol/command.js';
 import {
@@ -281,6 +281,7 @@ export async function retry(
   const queue = broker.topics.queue(topic, 0);
   const stored = inflated(message, topic, budget);
   if (delayMs) noteDestination(stored.properties, name, 0);
+  checkProperties(stored.properties, 0);
   const bytes = checkSize(topic, [stored], 0);
   slowDown(client, delayMs ? broker.held.engine : queue.partition);
   let [number, offset] = [0, 0];
