@@ -35,6 +35,7 @@ async function twoOfThree(scene: Scene) {
   const [first, second, survivor] = scene.holders;
   survivor.kill();
   await scene.write();
+  await scene.unlessInterrupted();
   first.kill();
   second.kill();
   survivor.start();

@@ -158,7 +158,7 @@ export class Scene {
       unlessRefused(error);
     });
     await admin.close();
-    await this.#until(() => true);
+    await this.unlessInterrupted();
     return result;
   }
 
@@ -200,6 +200,11 @@ export class Scene {
 
   untilEmptied(node: SimNode) {
     return this.#until(() => this.isWhole && this.replicaOn(node)?.log.end === 0);
+  }
+
+  /** Never resolves after a second fault. */
+  unlessInterrupted() {
+    return this.#until(() => true);
   }
 
   async #until(condition) {

@@ -20,7 +20,7 @@ for (const [title, procedure] of Object.entries(PROCEDURES)) {
 
   test(`${title}: undisturbed, with a copy that is slow enough to be interrupted`, async () => {
     await undisturbed;
-    const half = all.find(({ name }) => name.includes('has copied half'));
+    const half = all.findLast(({ name }) => name.includes('has copied half'));
     expect(all.at(-1).atMs - half.atMs).toBeGreaterThan(500);
   });
 
