@@ -4,7 +4,7 @@ import { mkdir, readFile, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { expect, onTestFinished } from 'vitest';
+import { expect } from 'vitest';
 import { temporaryDirectory } from './temporary-directory.js';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
@@ -54,8 +54,7 @@ export function documentedOutput(code: string): string {
  */
 export async function runDocumented(file: string, cwd: string): Promise<string> {
   const code = await readFile(file, 'utf8');
-  const running = promisify(execFile)(process.execPath, [file], { cwd });
-  onTestFinished(() => void running.child.kill('SIGKILL'));
+  const running = promisify(execFile)(process.execPath, [file], { cwd, timeout: 120_000, killSignal: 'SIGKILL' });
   let output = '';
   running.child.stdout!.on('data', (text) => {
     output += text;
