@@ -20,6 +20,7 @@
 import { VarveError } from '../errors/errors.js';
 import type { OwnLog } from '../log/log.js';
 import type { RunningMachine } from '../machine/running-machine.js';
+import type { SessionRow } from '../machine/session-table.js';
 import { unpackCopy } from '../machine/values.js';
 import { type Environment, sleep, turn } from '../system/environment.js';
 import { itemsOf, type PurgeProgress, type Refusal, type Replies } from '../table-state/table-calls.js';
@@ -35,8 +36,8 @@ import type { WatchGroups } from './watch-groups.js';
 /** A request is answered after this long at the latest, with the progress so far. */
 const REPORT_MS = 250;
 const POLL_MS = 50;
-/** How long watches get to read the changes that are about to be forgotten, and how long pins get to be released. */
-const GRACE = { watchMs: 1000, pinMs: 5000 };
+/** How long watches get to read the changes that are about to be forgotten, pins to be released, and sessions to replace their answers. */
+const GRACE = { watchMs: 1000, pinMs: 5000, sessionMs: 1000 };
 /** A purge fails once a node has not come any further for this long. */
 const PATIENCE_MS = 30_000;
 /** A copy takes room in the journal and the indexes too, and others go on writing. */
@@ -58,6 +59,7 @@ export interface PurgerParts {
   readonly pins: Pins;
   readonly watches: WatchGroups;
   readonly write: WriteKeys;
+  readonly dropAnswer: (session: SessionRow) => Promise<unknown>;
 }
 
 interface Run {
@@ -181,16 +183,26 @@ export class Purger {
     this.#purgedTo = run.since;
   }
 
-  /** Drops the history before an offset, and ends the sessions whose last answer has a key or a value. Their handles open new ones. */
+  /** Drops the history before an offset, and the answers that sessions have kept from before. */
   async #forget(run: Run, before: number): Promise<void> {
-    const { running, gate, watches } = this.#parts;
+    const { gate, watches } = this.#parts;
     if (this.#state.history.firstOffset < before) {
       watches.report();
       await this.#pause(run, GRACE.watchMs);
     }
     await gate.submit(['forget', before]);
-    const sessions = running.sessions.rows.filter(({ answers }) => answers.some(holdsData));
-    await Promise.all(sessions.map(({ id, nonce }) => running.endSession([id, nonce])));
+    await this.#dropAnswers(run);
+  }
+
+  /** Drops the answers that have a key or a value. A busy handle gets the time to replace its own, since it may still have to ask for it. */
+  async #dropAnswers(run: Run): Promise<void> {
+    const { environment } = this.#host;
+    const { running, dropAnswer } = this.#parts;
+    const holders = running.sessions.rows.filter(({ answers }) => answers.some(holdsData)).map((row) => ({ ...row }));
+    const idle = (): SessionRow[] => holders.filter(({ id, next }) => running.sessions.get(id)?.next === next);
+    const deadline = environment.monotonic() + GRACE.sessionMs;
+    await this.#until(run, () => idle().length === 0 || environment.monotonic() >= deadline);
+    await Promise.all(idle().map(dropAnswer));
   }
 
   async #copy(run: Run, start: number): Promise<void> {

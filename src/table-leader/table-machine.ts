@@ -4,23 +4,21 @@
  * Handles may be plain clients, so they never supply log records. The leader checks each request, and submits it as one command of a
  * machine session (machine/session-table.ts), which makes it take effect once.
  */
+
+import { logTime, SAME_DATE } from '../conventions/log-time.js';
 import { buggify } from '../diagnostics/buggify.js';
 import { crc32c } from '../disk/addon.js';
-import { sleep, type Timer } from '../system/environment.js';
 import { VarveError } from '../errors/errors.js';
 import type { OwnLog } from '../log/log.js';
 import { BLANK_REQUEST, encodeRecord, MachineRecord } from '../machine/machine-record.js';
 import type { MachineOptions, RunningMachine } from '../machine/running-machine.js';
-import type { RequestOutcome } from '../machine/session-table.js';
+import type { RequestOutcome, SessionRow } from '../machine/session-table.js';
 import type { Entry, SessionInfo } from '../machine/state-machine.js';
 import { pack, unpackCopy } from '../machine/values.js';
 import { BatchBuilder } from '../record/batch-builder.js';
 import type { DiskLevel, DiskRoom } from '../store/headroom.js';
-import type { Authorize } from './authorize.js';
+import { sleep, type Timer } from '../system/environment.js';
 import type { Change } from '../table-state/change-history.js';
-import { FeatureGate, type GateHost } from './feature-gate.js';
-import { type PinHost, Pins } from './pins.js';
-import { Purger, type PurgerHost } from './purger.js';
 import {
   type Call,
   type CallsRequest,
@@ -51,10 +49,13 @@ import {
 import { needsLevel, REQUEST_FEATURES } from '../table-state/table-features.js';
 import { readPage } from '../table-state/table-reads.js';
 import { encodeLimits, type Outcome, type TableCommand, TableState } from '../table-state/table-state.js';
+import type { Authorize } from './authorize.js';
+import { FeatureGate, type GateHost } from './feature-gate.js';
+import { type PinHost, Pins } from './pins.js';
+import { Purger, type PurgerHost } from './purger.js';
 import { ValueReader } from './value-reader.js';
 import { type ReclaimerHost, ValueReclaimer } from './value-reclaimer.js';
 import { WatchGroups } from './watch-groups.js';
-import { logTime, SAME_DATE } from '../conventions/log-time.js';
 
 /** Where a table's replica runs: in a node, or on an embedded log. */
 export interface TableHost extends PinHost, ReclaimerHost, GateHost, PurgerHost {
@@ -134,6 +135,7 @@ export class TableMachine extends TableState {
       pins: this.pins,
       watches: this.#watches,
       write: (operations, conditions) => this.#writeOwn(['write', operations, conditions]),
+      dropAnswer: (session) => this.#dropAnswer(session),
     });
   }
 
@@ -337,7 +339,17 @@ export class TableMachine extends TableState {
     const row = running.sessions.get(id);
     if (row === undefined) return id < running.next ? 'ended' : undefined;
     if (row.nonce !== nonce || row.next <= sequence) return undefined;
-    return row.next === sequence + 1 ? row.answers.at(-1) : 'gap';
+    return (row.next === sequence + 1 ? row.answers.at(-1) : undefined) ?? 'gap';
+  }
+
+  /**
+   * Appends a duplicate of a session's last request, without its calls, which says that the answer has arrived. The replicas apply nothing,
+   * and drop that answer. Ending the session would do so too, but its handle could then not learn the outcome of a write after an election.
+   */
+  #dropAnswer({ id, nonce, next }: SessionRow): Promise<unknown> {
+    this.#builder.append(0, null, BLANK_REQUEST);
+    this.#builder.append(0, null, encodeRecord(MachineRecord.Command, ['tick'] satisfies TableCommand));
+    return this.#running.request(this.#builder.finishInPlace(), [id, nonce, next - 1, next]);
   }
 
   /** A pinned revision never changes, so even a deposed leader may serve it. */

@@ -68,6 +68,35 @@ test("a session's last answer and an open snapshot keep nothing, and only the sn
     expect(await codeOf(other.put('n', 'again'))).toBe('ok');
   }));
 
+test('a handle whose last answer was purged still learns the outcome of a write that meets an election', () =>
+  simulate(async ({ cluster, table, open, leader }) => {
+    const other = open();
+    await other.open();
+    await Promise.all([other.put('n', ''), other.keys({ limit: 1 }).all()]);
+    await table.purge();
+    const written = other.put('n', 'again');
+    await cluster.sleep(0.1);
+    cluster.sim(leader).kill();
+    expect([await codeOf(written), await table.get('n')]).toEqual(['ok', 'again']);
+  }));
+
+test('a late duplicate whose answer was purged is not appended again', () =>
+  simulate(async ({ table, running, expectPurged }) => {
+    const { machine } = running();
+    const ask = (request) => machine.respond(request, () => pack(request, 'request', true));
+    const key = Buffer.from('late-SECRET');
+    const calls = [
+      ['write', [[key, key]], []],
+      ['get', [key], true],
+    ];
+    const request = ['calls', [await ask(['open', 7]), 7, 0], calls];
+    await ask(request);
+    await table.del('late-SECRET');
+    await table.purge();
+    expect(await ask(request)).toBe('ended');
+    await expectPurged();
+  }));
+
 test('a snapshot of the state that began before the deletion is waited for', () =>
   simulate(async ({ cluster, table, running, expectPurged }) => {
     await table.put('zz-SECRET', '');
