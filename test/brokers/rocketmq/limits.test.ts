@@ -3,6 +3,7 @@ import { deflateSync } from 'node:zlib';
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import { GroupMachine } from '../../../src/brokers/rocketmq/storage/group-machine.js';
 import { type EmbeddedRocketmq, startRocketmq } from '../../../src/exports/rocketmq.js';
+import { FreezeWatch } from '../../../src/listener/request-origin.js';
 import { BatchBuilder, decodePage } from '../../../src/main.js';
 import { openQueues } from '../../../src/queue/main.js';
 import { until } from '../../cluster/harness.js';
@@ -37,7 +38,12 @@ function batchWith(properties: Record<string, string | number>): Buffer {
   return Buffer.concat([message, text]);
 }
 
-test.each(['%RETRY%inflating', 'not-yet-created'])('compressed sends to %s throttle their client', async (topic) => {
+test.each([
+  ['%RETRY%inflating', false],
+  ['not-yet-created', false],
+  ['after-a-freeze', true],
+])('compressed sends to %s throttle their client', async (topic, isHeldUp) => {
+  vi.spyOn(FreezeWatch.prototype, 'isRecent', 'get').mockReturnValue(isHeldUp);
   const maxConnectionBytes = sized(1, 16) * MIB;
   const own = await startRocketmq({ maxConnectionBytes });
   onTestFinished(() => own.close());

@@ -1,10 +1,10 @@
 /** One connection: checks each request's signature, runs its handler, and answers in the order of completion. */
 import { createHmac, timingSafeEqual } from 'node:crypto';
-import { type Origin, refuseIfAbandoned, type RequestKind } from '../../../concurrency/change-origin.js';
-import { type ErrorCode, VarveError } from '../../../main.js';
+import { type Origin, type RequestKind, refuseIfAbandoned } from '../../../concurrency/change-origin.js';
 import { FIRST_WAIT_MS } from '../../../listener/client-quota.js';
 import type { BrokerConnection, FrameHandler } from '../../../listener/connection.js';
 import type { RequestBudget } from '../../../listener/request-budget.js';
+import { type ErrorCode, VarveError } from '../../../main.js';
 import { RemotingError, Request, Status } from '../protocol/codes.js';
 import { type Command, type Content, decodeCommand, Flag, frameBytes, parsedBytes } from '../protocol/command.js';
 import { queryAssignment } from './assignment.js';
@@ -25,7 +25,7 @@ import {
   updateOffset,
 } from './membership.js';
 import { clusterInfo, createTopic, deleteTopic, route, systemTopics, topicList } from './name-server.js';
-import { endTransaction, reply, send, sendBack } from './producing.js';
+import { endTransaction, inflatedBytesOf, reply, send, sendBack } from './producing.js';
 import { bound, earliestStoreTime, pull, searchOffset, viewMessage } from './pulling.js';
 import { topicConfig, topicConfigs, topicStatus } from './topic-admin.js';
 
@@ -133,11 +133,10 @@ export class RocketmqConnection implements FrameHandler {
     const token = request.optional('SecurityToken');
     const hasToken = transport.isToken(token);
     const login = hasToken ? transport.loginWithToken(token) : undefined;
-    if (login === undefined) return this.#inOrder(origin, () => this.#answer(request, frame, budget, hasToken, origin));
+    if (login === undefined) return this.#inOrder(request, frame, budget, hasToken, origin);
     transport.pause();
     const answered = login.then(
-      () =>
-        transport.closed ? undefined : this.#inOrder(origin, () => this.#answer(request, frame, budget, true, origin)),
+      () => (transport.closed ? undefined : this.#inOrder(request, frame, budget, true, origin)),
       (error: unknown) => this.#refuse(request, error),
     );
     // Resume reading only after this request has started, so that requests start in order.
@@ -156,14 +155,29 @@ export class RocketmqConnection implements FrameHandler {
   }
 
   /** Starts a request after those before it. One that was held up first waits until the socket has shown whether its client has left. */
-  #inOrder(origin: Origin, start: () => Promise<void> | undefined): Promise<void> | undefined {
-    if (this.#lastCheck === undefined && origin.isHeldUp !== true) return start();
+  #inOrder(
+    request: Command,
+    frame: Buffer,
+    budget: RequestBudget,
+    hasToken: boolean,
+    origin: Origin,
+  ): Promise<void> | undefined {
+    if (this.#lastCheck === undefined && origin.isHeldUp !== true)
+      return this.#answer(request, frame, budget, hasToken, origin);
+    // A compressed body counts while it waits. Otherwise the connection would take any number of them, and inflate all at once.
+    const waitingBytes = inflatedBytesOf(request);
+    try {
+      budget.charge(waitingBytes, 'the inflated body');
+    } catch (error) {
+      return void this.#refuse(request, error);
+    }
     const { transport } = this.#client;
     const check = Promise.all([this.#lastCheck, transport.hasGivenUp(origin)]).then(() => {});
     this.#lastCheck = check;
     return check.then(() => {
       if (this.#lastCheck === check) this.#lastCheck = undefined;
-      return start();
+      budget.release(waitingBytes);
+      return this.#answer(request, frame, budget, hasToken, origin);
     });
   }
 

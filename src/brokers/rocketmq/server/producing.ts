@@ -358,8 +358,17 @@ function isZlib({ sysFlag }: Message): boolean {
  * sends would inflate at once.
  */
 function chargeUntilInflated(message: Message, budget: RequestBudget): void {
-  if (isZlib(message))
-    budget.charge(Math.min(INFLATED.bytes, INFLATED.ratio * message.body.length), 'the inflated body');
+  if (isZlib(message)) budget.charge(mostInflated(message.body), 'the inflated body');
+}
+
+function mostInflated(body: Buffer): number {
+  return Math.min(INFLATED.bytes, INFLATED.ratio * body.length);
+}
+
+/** The most that a send's body can inflate to, before its fields are checked. 0 if it is not compressed. */
+export function inflatedBytesOf(request: Command): number {
+  const sysFlag = Number(request.optional(namesOf(request).sysFlag));
+  return sysFlag & SysFlag.Compressed ? mostInflated(request.body) : 0;
 }
 
 /**
