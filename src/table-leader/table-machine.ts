@@ -163,6 +163,10 @@ export class TableMachine extends TableState {
     super.onAcceptedLoss();
   }
 
+  protected override keepsAnswer(session: number): boolean {
+    return this.#running.sessions.get(session)?.answers.length !== 0;
+  }
+
   override releaseTo(): number | undefined {
     const first = Math.min(super.releaseTo() ?? Infinity, this.pins.firstOffset);
     return first === Infinity ? undefined : first;

@@ -12,6 +12,8 @@
  *
  * From version 4 on, appends to an ordered set write links (order-keys.ts), and a purge can make the state forget its past.
  */
+
+import type { LogTime } from '../conventions/log-time.js';
 import { crc32c } from '../disk/addon.js';
 import { invariant } from '../errors/errors.js';
 import { SlicedMachine } from '../machine/sliced-machine.js';
@@ -35,9 +37,9 @@ import {
   lengthOf,
   type Operation,
   ORDER_VERSION,
-  PURGE_VERSION,
   type Piece,
   type Place,
+  PURGE_VERSION,
   placesOf,
   type Range,
   type Read,
@@ -48,7 +50,6 @@ import {
 } from './table-calls.js';
 import { readPage, TOUCH_WORK, WORK, workOf } from './table-reads.js';
 import { COMMAND_BYTES, type SpaceSnapshot, ValueSpace } from './value-space.js';
-import type { LogTime } from '../conventions/log-time.js';
 
 /** The leader's settings, which commands carry because they may differ between nodes. */
 export interface Limits {
@@ -233,8 +234,13 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
 
   releaseTo(): number | undefined {
     let first = Math.min(this.space.firstOffset, this.history.firstOffset, this.staged.firstOffset);
-    for (const { offset } of this.#holds.values()) first = Math.min(first, offset);
+    for (const [session, { offset }] of this.#holds) if (this.keepsAnswer(session)) first = Math.min(first, offset);
     return first === Infinity ? undefined : first;
+  }
+
+  /** False once a purge has dropped the session's last answer, which then needs no part of the log. */
+  protected keepsAnswer(_session: number): boolean {
+    return true;
   }
 
   memoryBytes(): number {

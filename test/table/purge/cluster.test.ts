@@ -72,8 +72,8 @@ test('a handle whose last answer was purged still learns the outcome of a write 
   simulate(async ({ cluster, table, open, leader }) => {
     const other = open();
     await other.open();
-    await Promise.all([other.put('n', ''), other.keys({ limit: 1 }).all()]);
-    await table.purge();
+    await Promise.all([other.put('n', ''), other.get(KEPT[0].key)]);
+    expect(await cluster.time(() => table.purge()), 'no wait for the idle session to end').toBeLessThan(20_000);
     const written = other.put('n', 'again');
     await cluster.sleep(0.1);
     cluster.sim(leader).kill();
