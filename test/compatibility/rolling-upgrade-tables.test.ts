@@ -50,7 +50,7 @@ test('a table works throughout a rolling upgrade', { ...onRequest('UPGRADE'), ti
     for (const { value } of updates) expect(value).toEqual({ revision, changes: [put('last')] });
   };
 
-  const append = () => current.streams('events').append([{ stream: 'a', values: ['record'] }]);
+  const append = () => current.streams('events', { ordered: true }).append([{ stream: 'a', values: ['record'] }]);
   const exercise = async (leader: number, isUpgraded = false) => {
     await vi.waitFor(() => admin.transferLeadership('kv', 0, leader), 60_000);
     for (const [table, other] of [
@@ -77,7 +77,7 @@ test('a table works throughout a rolling upgrade', { ...onRequest('UPGRADE'), ti
         expect(await table.get(keys[0], { snapshot })).toBeUndefined();
       });
     }
-    // Neither an old leader nor a new one takes an append yet, and the call beside it is not refused with it.
+    // Neither an old leader nor a new one takes an ordered append yet, and the call beside it is not refused with it.
     if (!isUpgraded)
       expect(await Promise.all([append(), current.put('beside', '')].map(codeOf))).toEqual([
         'UNSUPPORTED_VERSION',
@@ -97,6 +97,6 @@ test('a table works throughout a rolling upgrade', { ...onRequest('UPGRADE'), ti
   for (const id of [1, 3]) await restart(id, ROOT);
   await exercise(1, true);
   await vi.waitFor(append, 60_000);
-  expect(await old.values({ lt: '\x01' }).all()).toEqual(['record']);
+  expect(await old.streams('events').read('a')).toMatchObject([{ value: 'record' }]);
   expect(problems).toEqual([]);
 });
