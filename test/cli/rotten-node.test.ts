@@ -8,7 +8,7 @@
  */
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
@@ -23,8 +23,8 @@ import { dial } from '../../src/rpc/dial.js';
 import { FrameType } from '../../src/rpc/protocol.js';
 import { openStore } from '../../src/store/store.js';
 import { CLIENT, freePorts, TestClient, until } from '../cluster/harness.js';
-import { temporaryDirectory } from '../temporary-directory.js';
 import { onRequest } from '../requirements.js';
+import { temporaryDirectory } from '../temporary-directory.js';
 
 const PROGRAM = fileURLToPath(new URL('../../dist/src/cli/main.js', import.meta.url));
 const ROTTEN = 2;
@@ -278,7 +278,11 @@ async function rotAndLead(
   bytes[at(bytes.length)]! ^= 1;
   writeFileSync(file, bytes);
 
+  // Only known corruption keeps a node from leading. So the scrubber begins a new pass, and the node has no peer until it has found it.
+  rmSync(join(cluster.pathOf(ROTTEN), 'scrubber.json'), { force: true });
   await cluster.start(ROTTEN);
+  if (says.includes('damaged'))
+    await until('it has found the corruption', () => cluster.said.get(ROTTEN)!.includes('damaged'));
   await cluster.start(BEHIND);
   await until('it leads', () => cluster.said.get(ROTTEN)!.includes('leads'));
   expect(cluster.said.get(ROTTEN)!.filter((event) => ['damaged', 'repaired', 'leads'].includes(event))).toEqual(says);
