@@ -103,6 +103,16 @@ const STATUSES: Partial<Record<ErrorCode, number>> = {
 /** A header up to this size is covered by the fixed charge for every unanswered frame. */
 const SMALL_HEADER_BYTES = 1024;
 
+/** A request, with what was known of it when its frame arrived. */
+interface Arrival {
+  readonly request: Command;
+  readonly frame: Buffer;
+  readonly budget: RequestBudget;
+  /** The request logs in with a token, and so has no signature to check. */
+  readonly hasToken: boolean;
+  readonly origin: Origin;
+}
+
 export class RocketmqConnection implements FrameHandler {
   readonly frameBytes = frameBytes;
   readonly #client: Client;
@@ -133,10 +143,11 @@ export class RocketmqConnection implements FrameHandler {
     const token = request.optional('SecurityToken');
     const hasToken = transport.isToken(token);
     const login = hasToken ? transport.loginWithToken(token) : undefined;
-    if (login === undefined) return this.#inOrder(request, frame, budget, hasToken, origin);
+    const arrival = { request, frame, budget, hasToken, origin };
+    if (login === undefined) return this.#inOrder(arrival);
     transport.pause();
     const answered = login.then(
-      () => (transport.closed ? undefined : this.#inOrder(request, frame, budget, true, origin)),
+      () => (transport.closed ? undefined : this.#inOrder(arrival)),
       (error: unknown) => this.#refuse(request, error),
     );
     // Resume reading only after this request has started, so that requests start in order.
@@ -155,15 +166,9 @@ export class RocketmqConnection implements FrameHandler {
   }
 
   /** Starts a request after those before it. One that was held up first waits until the socket has shown whether its client has left. */
-  #inOrder(
-    request: Command,
-    frame: Buffer,
-    budget: RequestBudget,
-    hasToken: boolean,
-    origin: Origin,
-  ): Promise<void> | undefined {
-    if (this.#lastCheck === undefined && origin.isHeldUp !== true)
-      return this.#answer(request, frame, budget, hasToken, origin);
+  #inOrder(arrival: Arrival): Promise<void> | undefined {
+    const { request, budget, origin } = arrival;
+    if (this.#lastCheck === undefined && origin.isHeldUp !== true) return this.#answer(arrival);
     // A compressed body counts while it waits. Otherwise the connection would take any number of them, and inflate all at once.
     const waitingBytes = inflatedBytesOf(request);
     try {
@@ -177,17 +182,12 @@ export class RocketmqConnection implements FrameHandler {
     return check.then(() => {
       if (this.#lastCheck === check) this.#lastCheck = undefined;
       budget.release(waitingBytes);
-      return this.#answer(request, frame, budget, hasToken, origin);
+      return this.#answer(arrival);
     });
   }
 
-  #answer(
-    request: Command,
-    frame: Buffer,
-    budget: RequestBudget,
-    hasToken: boolean,
-    origin: Origin,
-  ): Promise<void> | undefined {
+  #answer(arrival: Arrival): Promise<void> | undefined {
+    const { request, frame, budget, hasToken, origin } = arrival;
     let response: Content | Promise<Content>;
     try {
       const { transport } = this.#client;
@@ -199,7 +199,7 @@ export class RocketmqConnection implements FrameHandler {
         throw new RemotingError(Status.NotSupported, `request type ${request.code} is not supported`);
       if (handler === send || handler === reply) {
         const waitMs = transport.quota.firstWaitMs('produce');
-        if (waitMs > 0) return this.#afterQuota(waitMs, () => this.#answer(request, frame, budget, hasToken, origin));
+        if (waitMs > 0) return this.#afterQuota(waitMs, () => this.#answer(arrival));
         transport.quota.count('produce', frame.length);
       }
       const headerBytes = frame.length - request.body.length;
