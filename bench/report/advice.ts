@@ -7,7 +7,7 @@ import { type Advice, batchingText } from '../advice/advise.js';
 import { CLIENT_DEFAULTS, type SettingsBlock } from '../clients/client-settings.js';
 import { workloadText } from '../load/workload.js';
 import { environmentLabel } from '../plan/environments.js';
-import { type Change, type CellSettings, changesOf, referencesOf } from '../plan/plan.js';
+import { type CellSettings, type Change, changesOf, referencesOf } from '../plan/plan.js';
 import type { Answer, BenchResult, UnansweredResult, Verdict } from '../result/result.js';
 import { type Figures, figuresOf, type Report, reportOf } from './figures.js';
 import { costSentences } from './row-comparisons.js';
@@ -22,7 +22,7 @@ export const OWN_WORKLOAD =
   '(with npm: npm start -- --rate 5000), or sample a topic with "varve bench tune".';
 /** Introduces the two answers whose load is not the main table's. */
 export function workloadIntroduction({ workload, present }: Advice): string {
-  return `The next two answers have a load of their own, with acks=all: ${workloadText(workload)}. Its present settings are ${batchingText(present.settings)}.`;
+  return `The next two answers have a load of their own, with acks=all: ${workloadText(workload)}. They start from these settings, called "present": ${batchingText(present.settings)}.`;
 }
 
 const NOT_COMPARED = {

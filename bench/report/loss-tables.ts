@@ -26,7 +26,7 @@ export interface TextTable {
 export const VIOLATED = 'VIOLATED';
 export const NOT_MEASURED = 'not measured';
 export const OFFLINE = '†';
-export const OFFLINE_NOTE = `${OFFLINE} The partition stayed offline until an operator accepted the loss.`;
+export const OFFLINE_NOTE = `${OFFLINE} The partition stayed offline until an operator accepted a possible loss.`;
 
 const FAULT_HEADS: Readonly<Record<Fault, string>> = {
   'kill-leader': 'kill\nleader',

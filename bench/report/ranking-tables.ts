@@ -26,6 +26,7 @@ const LIMITS: Readonly<Record<Limit, string>> = {
 const ROUND_TRIPS = 'Round trips: the producer was at its in-flight limit, waiting for acks.';
 const UNCLEAR = 'Unclear: no one limit held in most rounds.';
 const LIMIT_NOTES: Readonly<Partial<Record<Limit, string>>> = {
+  node: 'Broker CPU: its core or the machine was saturated.',
   network: "Network: a broker's link was full.",
   batches: ROUND_TRIPS,
   window: ROUND_TRIPS,

@@ -59,10 +59,9 @@ export function kafkaSentence(result: Report): string {
     .map(({ slow }) => slow.ackP99!);
   if (majority === undefined || all === undefined)
     return `${KAFKA_WAITS}, and for an fsync only with flush.messages=1.`;
-  const found = extraTime(all, majority)
-    ? `Varve's p99 until the ack was ${all.text} when it waited for all three, and ${majority.text} for a majority (flush=none)`
-    : "this run cannot tell that p99 from a majority's";
-  return `${KAFKA_WAITS}. With one follower ${followerDelayMs(result)}\u00a0ms slower, ${found}.`;
+  const figures = `Varve's p99 until the ack was ${all.text} when it waited for all three, and ${majority.text} for a majority (flush=none)`;
+  const doubt = extraTime(all, majority) ? '' : ': too noisy to compare';
+  return `${KAFKA_WAITS}. With one follower ${followerDelayMs(result)}\u00a0ms slower, ${figures}${doubt}.`;
 }
 
 export function slowFollowerNote(result: Report): string {

@@ -38,7 +38,7 @@ test('each setting is ranked under the load that it limits, beside its tail and 
     '1|none|1.0 ms|60.0k|network|60.0k|network|1.0 ms|2.0 ms|4800*|0 this time†',
     '0|sync|no ack|60.0k|network|60.0k|network|no ack|4.0 ms|5100*|5100 (last 510 ms)',
   ]);
-  expect(durability.note).toContain('† The partition stayed offline until an operator accepted the loss.');
+  expect(durability.note).toContain('† The partition stayed offline until an operator accepted a possible loss.');
   expect(durability.note).toContain('* Grows with the time that the leader is isolated (here 500 ms)');
   expect(batching.rows.map((row) => row.join('|'))).toEqual([
     '1 record|none|1 Gbit/s|1.25k||round trips',
