@@ -1,5 +1,5 @@
 /** A client's jobs belong to its worker: they outlast nodes, and return only when the lease runs out. */
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import type { Job } from '../../src/queue/main.js';
 import { simulate } from './simulate.js';
 
@@ -182,6 +182,25 @@ test('a worker continues with a new queue of its name, and gets a message larger
     await cluster.engine(1).publish('jobs', { body });
     await cluster.until(() => runs.length === 2);
     expect(runs[1].job.message.body.equals(body)).toBe(true);
+  }));
+
+test('a redrive does not go on with a new queue of its name', () =>
+  simulate(1, async (cluster) => {
+    const { queues } = await cluster.queueClient();
+    await queues.declare('mail');
+    await queues.declare('failed');
+    await queues.publish('failed', { body: 'old' });
+    // A redrive counts the ready messages before it moves any. The queue is replaced between the two.
+    const stats = queues.stats.bind(queues);
+    vi.spyOn(queues, 'stats').mockImplementationOnce(async (queue) => {
+      const counted = await stats(queue);
+      await queues.delete('failed');
+      await queues.declare('failed');
+      await queues.publish('failed', { body: 'new' });
+      return counted;
+    });
+    await expect(queues.redrive('failed', { to: 'mail' })).rejects.toMatchObject({ code: 'UNKNOWN_QUEUE' });
+    expect([await stats('failed'), await stats('mail')]).toMatchObject([{ ready: 1 }, { ready: 0 }]);
   }));
 
 test("a node's limit of workers also bounds their deliveries", () =>
