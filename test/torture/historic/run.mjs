@@ -77,7 +77,9 @@ async function outcomeOf(bug) {
   // A run goes on after an accepted finding, and spends no time on its stack.
   const everything = Object.keys(STAGES);
   const fixed = await reportOn(bug, bug.fixed, everything);
-  const buggy = await reportOn(bug, bug.buggy, fixed.findings.length > 0 ? everything : []);
+  // Another finding may come before the bug's. So may the bug itself without its name, if a real kill happens to hit it.
+  const mayFindOthers = fixed.findings.length > 0 || bug.promises !== undefined;
+  const buggy = await reportOn(bug, bug.buggy, mayFindOthers ? everything : []);
   const [before, after] = [buggy, fixed].map(({ findings }) => findings.map(({ name }) => name));
   const isTheBug = ({ name, message }) => bug.finding.test(name) && (bug.message?.test(message) ?? true);
   const [bugBefore, bugAfter] = [buggy, fixed].map(({ findings }) => findings.filter(isTheBug).map(({ name }) => name));
