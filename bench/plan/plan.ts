@@ -150,9 +150,10 @@ export const PRESETS: Readonly<Record<PresetName, Omit<BenchPlan, 'preset'> & { 
     // A loop device keeps unsynced direct writes across a power cut, which can hide the losses of flush=async.
     simulatePowerCut: true,
     curves: false,
-    // Beyond this, a run leaves out what it can do without, so as to end within four minutes. It still injects all its faults.
+    // Beyond this, a run leaves out what it can do without, which ends it within four minutes unless the machine is slow.
+    // It still injects all its faults.
     budgetSeconds: 225,
-    about: 'speed and loss by setting, and advice for a workload, in 4 minutes',
+    about: 'speed and loss by setting, and advice for a workload, in 4 to 5 minutes',
   },
   quick: {
     ...BASE,
