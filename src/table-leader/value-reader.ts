@@ -27,7 +27,7 @@ const READ_AHEAD = { offsets: 8, bytes: 32 * 1024 };
 /** A smaller body gets no block checksums, since checking it whole costs no more. */
 const LARGE_BODY_BYTES = 4 * BLOCK_BYTES;
 /** Reading one value by its blocks costs about as much as checking this many more bytes of a whole body. */
-const BLOCK_READ_BYTES = 16 * 1024;
+const BLOCK_READ_BYTES = 64 * 1024;
 const CHECKED_BYTES_PER_TURN = 4 * 1024 * 1024;
 /** Keeps the compiler from dropping reads whose result nobody needs. */
 const PREFETCHED = new Uint8Array(1);
