@@ -419,17 +419,15 @@ export class RunningMachine<Machine extends AnyStateMachine> {
   }
 
   /**
-   * Returns a promise while the clock must not be stamped on an entry. A wrong stamp would fire timers, and cannot be taken back.
-   *
-   * While the log's time is ahead, a new leader first applies its predecessor's entries, since its own count may be ahead of theirs. After
-   * downtime, it first finds out whether the log's time is ahead.
+   * Returns a promise while no entry may be stamped and appended: until the clock was compared with the other nodes', and until a new
+   * leader has applied its predecessor's entries. Before that, its count of the log's time may be ahead of theirs, and a wrong stamp would
+   * fire timers. It would also apply its own entry together with theirs, without the entry's effects.
    */
   #whenStampable(): Promise<void> | undefined {
     const comparing = this.#environment.whenClockCompared?.();
     if (comparing !== undefined) return comparing;
     const isSettled = (): boolean => this.isLeading || !this.#log.isLeader;
-    if (isSettled() || (this.#clock.leadMs === 0 && !this.#downtimeMs)) return undefined;
-    return this.#until(isSettled, undefined);
+    return isSettled() ? undefined : this.#until(isSettled, undefined);
   }
 
   /**

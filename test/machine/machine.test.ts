@@ -50,6 +50,34 @@ describe('a replicated state machine', () => {
     expect(machines.map(({ machine }) => machine.lines.length)).toEqual([2, 2, 2]);
   });
 
+  test('runs the effect of a command that arrives between an election and its first commit', async () => {
+    const { group, machines, commit, clock } = startGroup(() => new Ledger());
+    await commit();
+    group.isTermCommitted = false;
+    group.elect(2, 0);
+    const answer = machines[2]!.submit({ id: 1 });
+    await clock.settle();
+    group.isTermCommitted = true;
+    group.commit(group.pending);
+    await commit();
+    expect(await answer).toBe(1);
+    expect(machines[2]!.machine.effects).toEqual(['leads with 0 lines', 'did 1']);
+  });
+
+  test('refuses such a command if its leader is deposed first', async () => {
+    const { group, machines, commit, clock } = startGroup(() => new Ledger());
+    await commit();
+    group.isTermCommitted = false;
+    group.elect(2, 0);
+    const refused = expect(machines[2]!.submit({ id: 1 })).rejects.toMatchObject({ code: 'NOT_LEADER' });
+    await clock.settle();
+    group.isTermCommitted = true;
+    group.elect(1, group.pending);
+    await commit();
+    await refused;
+    expect(machines[1]!.machine.lines).toEqual([]);
+  });
+
   test('notifies waiters when it becomes leader, and when it has stopped', async () => {
     const { group, machines, commit } = startGroup(() => new Ledger());
     const told: string[] = [];
