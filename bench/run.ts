@@ -22,7 +22,7 @@ import { SingleProducer, singleProducerSteps } from './round/single-producer.js'
 import { measureSlowFollower, slowFollowerSeconds, slowFollowerSteps } from './round/slow-follower.js';
 import { Clusters } from './run/clusters.js';
 import { curvesLeft, measureCurves } from './run/curves.js';
-import { faultSeconds, faultSteps, injectFaults, measureBatchingRisks } from './run/faults.js';
+import { faultSeconds, faultSteps, injectFaults, strikesOfBatching } from './run/faults.js';
 import { type RunOptions, recordsOf } from './run/inputs.js';
 import { PeakRounds, peakSteps } from './run/peak-rounds.js';
 import { preflight } from './run/preflight.js';
@@ -91,7 +91,7 @@ class Run {
       if (findings.slowFollower === undefined)
         await measureSlowFollower(run.options, findings, progress, (recordBytes) => run.nextSource(recordBytes));
       run.save();
-      const ofBatching = await measureBatchingRisks(run);
+      const ofBatching = await strikesOfBatching(run);
       const strikes = ranked ? [...this.#planned, ...ofBatching] : [...ofBatching, ...this.#planned];
       await injectFaults(run, strikes, this.#single);
       await this.#judged('the extra rounds', () => this.#single.settleDoubts((seconds) => run.hasTime(seconds)));
@@ -114,7 +114,7 @@ class Run {
     const run = this.#run;
     const { plan, findings } = run;
     const names = [...new Set(mainRows(plan).map(({ environment = 'local' }) => environment))];
-    await this.#clusters.start(names);
+    await this.#clusters.start(this.#rankedEnvironments);
     await this.#clusters.warmUp(names);
     await this.#judged('round 1', () => this.#single.rankDurabilities(1));
     // A question's rows all have faults of their own, so its table waits for those.
@@ -128,7 +128,6 @@ class Run {
     };
     showFirst();
     await injectFaults(run, this.#planned, this.#single, showFirst);
-    await this.#clusters.start(this.#rankedEnvironments);
     for (let round = 1; round <= RANKING_ROUNDS.min; round += 1)
       await this.#judged(round === 1 ? 'the first round of batch sizes and codecs' : `round ${round}`, () =>
         this.#single.rankAll(round),

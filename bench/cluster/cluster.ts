@@ -2,21 +2,22 @@
  * The benchmarked cluster: three or more `varve node` processes on the loopback interface, with one single-partition topic
  * per flush mode. All of its files are in one folder, which the caller removes.
  */
-import { Admin } from '../../src/client/admin/admin.js';
-import { Consumer } from '../../src/client/consumer/consumer.js';
-import type { ClientOptions, ConsumerOptions } from '../../src/client/options.js';
-import { ClusterClient } from '../../src/client/cluster-client.js';
-import { resolveClientOptions } from '../../src/client/resolved-options.js';
-import { wholeStatus } from '../../src/cluster/whole-status.js';
-import { FrameType } from '../../src/rpc/protocol.js';
-import type { NodeStatus } from '../../src/cluster/status.js';
-import type { FlushMode } from '../../src/disk/disk.js';
-import { emulatedMachine, type Limits } from '../../harness/emulation/limits.js';
-import { Failure } from '../../harness/failure.js';
+
 import { haveJoined } from '../../harness/cluster/hosts.js';
 import { type LaunchedCluster, type LaunchOptions, launchCluster } from '../../harness/cluster/launcher.js';
-import { type ServerProcess, untilReady } from '../../harness/server-process.js';
+import { emulatedMachine, type Limits } from '../../harness/emulation/limits.js';
+import { Failure } from '../../harness/failure.js';
 import { deviceWrittenBytes } from '../../harness/process-cost.js';
+import { type ServerProcess, untilReady } from '../../harness/server-process.js';
+import { Admin } from '../../src/client/admin/admin.js';
+import { ClusterClient } from '../../src/client/cluster-client.js';
+import { Consumer } from '../../src/client/consumer/consumer.js';
+import type { ClientOptions, ConsumerOptions } from '../../src/client/options.js';
+import { resolveClientOptions } from '../../src/client/resolved-options.js';
+import type { NodeStatus } from '../../src/cluster/status.js';
+import { wholeStatus } from '../../src/cluster/whole-status.js';
+import type { FlushMode } from '../../src/disk/disk.js';
+import { FrameType } from '../../src/rpc/protocol.js';
 
 export const NODES = 3;
 /** States of unavailable replicas. Such a replica may still hold records that the others lost. */
@@ -112,7 +113,7 @@ export class BenchCluster {
   readonly nodeIds: readonly number[];
   readonly #launched: LaunchedCluster;
   readonly #admin: Admin;
-  readonly #made = new Set<string>();
+  readonly #creations = new Map<string, Promise<void>>();
   /** The node that leads the topics with one partition on all nodes, once they have been gathered. */
   #home: number | undefined;
   /** The node that must lead no partition, once the leaders have been gathered. */
@@ -237,19 +238,14 @@ export class BenchCluster {
     const suffix = (minInSyncReplicas ? `-min${minInSyncReplicas}` : '') + (retentionMs ? '-retained' : '');
     if (isSingle && suffix === '') return topicOf(flush);
     const topic = `${topicOf(flush)}-${partitions}x${replicas}${suffix}`;
-    if (!this.#made.has(topic)) {
-      this.#made.add(topic);
+    if (!this.#creations.has(topic)) {
       const settings = {
         ...(minInSyncReplicas && { minInSyncReplicas }),
         ...(retentionMs && { retentionMs, segmentBytes: RETAINED_SEGMENT_BYTES }),
       };
-      // A node takes replicas only once it has registered, which the last of five may not have done yet.
-      const areUp = async (): Promise<number> =>
-        (await this.#admin.describeCluster()).nodes.filter(({ isUp }) => isUp).length;
-      if (this.nodes.length > NODES)
-        await this.#until('all nodes to join', async () => (await areUp()) === this.nodes.length || undefined);
-      await this.#orFail(this.#admin.createTopic(topic, { partitions, replicas, flush, ...settings }));
+      this.#creations.set(topic, this.#create(topic, { partitions, replicas, flush, ...settings }));
     }
+    await this.#creations.get(topic);
     const numbers = Array.from({ length: partitions }, (_, partition) => partition);
     await this.#orFail(Promise.all(numbers.map((partition) => this.#admin.waitForLeader(topic, partition))));
     if (isSingle && this.#home !== undefined) await this.#leadOn(this.#home, topic, 0);
@@ -258,6 +254,15 @@ export class BenchCluster {
       await Promise.all(numbers.map((partition) => this.#leadOn(near[partition % near.length]!, topic, partition)));
     }
     return topic;
+  }
+
+  async #create(topic: string, settings: Parameters<Admin['createTopic']>[1]): Promise<void> {
+    // A node takes replicas only once it has registered, which the last of five may not have done yet.
+    const areUp = async (): Promise<number> =>
+      (await this.#admin.describeCluster()).nodes.filter(({ isUp }) => isUp).length;
+    if (this.nodes.length > NODES)
+      await this.#until('all nodes to join', async () => (await areUp()) === this.nodes.length || undefined);
+    await this.#orFail(this.#admin.createTopic(topic, settings));
   }
 
   /** The nodes from which a client learns of the others. A far node would only slow its start. */

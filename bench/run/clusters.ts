@@ -66,6 +66,11 @@ export class Clusters {
     });
     // A far replica leads nothing. Nor does that node in the row without a distance, so that the rows differ in nothing else.
     await (farReplicaMs === undefined ? cluster.gatherLeaders() : cluster.gatherLeaders(NEAR_NODE, FAR_NODE));
+    // Creating a topic mostly waits for round trips, so the main table's topics are created together.
+    const rows = rankingsOf(plan)
+      .flatMap(({ settings }) => settings)
+      .filter((cell) => (cell.environment ?? 'local') === name && cell.farReplicaMs === farReplicaMs);
+    await Promise.all(rows.map((cell) => cluster.topicFor({ ...cell, retentionMs: plan.retentionMs })));
     const connect = (): Promise<KafkaClient> => KafkaClient.connect(parseBrokers(cluster.listeners.at(-1)!), {});
     const kafka = hasKafka ? await untilReady('the Kafka listener', cluster.nodes, connect) : undefined;
     cleanup.atEnd(() => void kafka?.close());

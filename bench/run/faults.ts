@@ -36,37 +36,30 @@ function hasRisksLeft({ workload, survival }: BenchPlan, { batchingRisks }: Find
   return workload !== undefined && survival !== 'none' && batchingRisks === undefined;
 }
 
-/**
- * Measures what several batching settings lose if a producer is killed or a stored byte is corrupted.
- * @returns the node faults to inject with the same settings
- */
-export async function measureBatchingRisks({
-  options,
-  plan,
-  records,
-  findings,
-  progress,
-}: RunState): Promise<Strike[]> {
-  const { workloadAdvice, warnings, failures } = findings;
-  if (workloadAdvice === undefined) return [];
-  const settings = riskSettings(workloadAdvice);
-  const { payload } = records.stated!;
-  if (hasRisksLeft(plan, findings)) {
-    const name = 'killing producers, and corrupting stored bytes';
-    progress.begin(name);
-    findings.batchingRisks = await measureRisks(options, settings, payload, warnings);
-    failures.push(...findings.batchingRisks.flatMap(brokenBy));
-    progress.end('risks', name, `counted the losses of ${settings.length} ways of batching`);
-  }
-  const cells = settings.map(({ batchBytes: batch, ...rest }) => ({
+/** The faults of nodes that show what the batching settings of the workload's advice lose. */
+export async function strikesOfBatching({ plan, records, findings }: RunState): Promise<Strike[]> {
+  if (findings.workloadAdvice === undefined) return [];
+  const { recordBytes } = records.stated!.payload;
+  const cells = riskSettings(findings.workloadAdvice).map(({ batchBytes: batch, ...rest }) => ({
     ...rest,
     batch,
-    recordBytes: payload.recordBytes,
+    recordBytes,
   }));
-  return possibleStrikes(batchingStrikes(plan, cells), warnings);
+  return possibleStrikes(batchingStrikes(plan, cells), findings.warnings);
 }
 
-/** Injects the faults that are not done yet. @param afterEach called after each of them */
+/** Measures what the same settings lose if a producer is killed or a stored byte is corrupted, once there is advice. */
+async function measureBatchingRisks({ options, plan, records, findings, progress }: RunState): Promise<void> {
+  if (findings.workloadAdvice === undefined || !hasRisksLeft(plan, findings)) return;
+  const settings = riskSettings(findings.workloadAdvice);
+  const name = 'killing producers, and corrupting stored bytes';
+  progress.begin(name);
+  findings.batchingRisks = await measureRisks(options, settings, records.stated!.payload, findings.warnings);
+  findings.failures.push(...findings.batchingRisks.flatMap(brokenBy));
+  progress.end('risks', name, `counted the losses of ${settings.length} ways of batching`);
+}
+
+/** Injects the faults that are not done yet. @param afterEach called after each fault of `planned` */
 export async function injectFaults(
   run: RunState,
   planned: readonly Strike[],
@@ -83,9 +76,9 @@ export async function injectFaults(
     const compared = mainTableOnly ? planned.filter(({ rate }) => rate === strike.rate) : [strike];
     return Math.min(...compared.map((one) => sustainableRate(one, peaks)));
   };
-  // Loop devices are set up one at a time.
-  if (run.power?.isSimulated !== false)
-    await test.prepare(planned.slice(findings.strikesDone).filter(({ isRequired }) => isRequired));
+  // The clusters start together, since each waits for its first elections. Loop devices are set up one at a time.
+  const required = planned.slice(findings.strikesDone).filter(({ isRequired }) => isRequired);
+  await Promise.all([test.prepare(run.power?.isSimulated === false ? [] : required), measureBatchingRisks(run)]);
   let seconds = STRIKE_SECONDS;
   for (const strike of planned.slice(findings.strikesDone)) {
     const before = run.elapsed;

@@ -100,10 +100,12 @@ export class PeakRounds {
 
   async #startServers(): Promise<void> {
     const { plan, folder, cleanup } = this.#run.options;
-    for (const storage of new Set(roundSteps(plan).flatMap((step) => (step.kind === 'floor' ? step.storage : []))))
-      this.#floors.set(storage, await startFloor(storage, join(folder, `floor-${storage}`), cleanup));
+    const startFloors = async (): Promise<void> => {
+      for (const storage of new Set(roundSteps(plan).flatMap((step) => (step.kind === 'floor' ? step.storage : []))))
+        this.#floors.set(storage, await startFloor(storage, join(folder, `floor-${storage}`), cleanup));
+    };
     const names = (plan.environments ?? [LOCAL]).map(({ name }) => name);
-    await this.#clusters.start(names);
+    await Promise.all([startFloors(), this.#clusters.start(names)]);
     await this.#clusters.warmUp(names, this.#floors.values());
   }
 
