@@ -1,7 +1,7 @@
 /** Locates the package, from the TypeScript sources or from dist/. */
 import { spawnSync } from 'node:child_process';
 import { existsSync, realpathSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { dirname, join, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { VarveError } from '../src/errors/errors.js';
 
@@ -17,9 +17,14 @@ export function packageRoot(): string {
   return folder;
 }
 
-/** Absolute path of a compiled program of this package, e.g. `compiled('src/cli/main.js')`. */
+/**
+ * Absolute path of a compiled program of this package, e.g. `compiled('src/cli/main.js')`. The bundled copy that `npm start` runs
+ * (scripts/bundle.mjs) gets its own programs.
+ */
 export function compiled(path: string): string {
-  const file = join(packageRoot(), 'dist', path);
+  const dist = join(packageRoot(), 'dist');
+  const copy = join(dist, 'start', sep);
+  const file = join(fileURLToPath(import.meta.url).startsWith(copy) ? copy : dist, path);
   if (!existsSync(file)) {
     throw new VarveError('INVALID_CONFIG', `${file} does not exist: compile the package first, with "npm run build"`);
   }

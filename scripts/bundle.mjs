@@ -6,6 +6,9 @@
 // With --pack, the ES modules are replaced too. The package then loads a few chunks instead of hundreds of files, and carries its
 // own copy of whatever it imports that is not among its `dependencies`. Exports and programs keep their paths.
 // The console is bundled as well, so that the SBOM can list the packages of both.
+//
+// With --start, it only writes a bundled copy of the programs to dist/start, for `npm start`. That run starts some fifty nodes, and a node
+// takes twice as long to start from single files.
 import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { posix, resolve } from 'node:path';
@@ -252,16 +255,21 @@ function startChunks() {
   };
 }
 
-async function bundleModules() {
+/** The exports and programs as ES modules, at the same paths below `folder` as they have below dist/. */
+function moduleChunks(folder) {
   const files = [...EXPORTS.map((target) => posix.normalize(target.default)), ...programs()];
   // Keep product and tool code in separate folders: torture runs use stack trace paths to decide which is at fault.
   const isProduct = ({ moduleIds }) => !moduleIds.some((id) => /^dist\/(harness|bench|torture)\//.test(pathOf(id)));
-  const chunks = await bundle(
+  return bundle(
     'esm',
-    Object.fromEntries(files.map((file) => [file, `./${file}`])),
-    (chunk) => `dist/${isProduct(chunk) ? 'src' : 'harness'}/chunks/[name]-[hash].js`,
+    Object.fromEntries(files.map((file) => [file.replace(/^dist/, folder), `./${file}`])),
+    (chunk) => `${folder}/${isProduct(chunk) ? 'src' : 'harness'}/chunks/[name]-[hash].js`,
     startChunks(),
   );
+}
+
+async function bundleModules() {
+  const chunks = await moduleChunks('dist');
   const kept = publicDeclarations();
   for (const file of compiledFiles()) if (!kept.has(file)) rmSync(file);
   write(chunks);
@@ -302,11 +310,18 @@ function forwardReleasedPaths() {
   writeFileSync('dist/src/cli/broker-kit.js', "export * from '../exports/broker.js';\n");
 }
 
-const chunks = await bundleCommonJs();
-if (IS_PACK) {
-  chunks.push(...(await bundleModules()), ...(await bundleAbstractLevel()));
-  const inputs = [...chunks.flatMap(({ moduleIds }) => moduleIds), ...copyHeaders()];
-  writeLicenses('dist/THIRD-PARTY-LICENSES.txt', inputs);
-  writeSbom('dist/sbom.cdx.json', '.', [...inputs, ...(await import('./console.mjs')).inputs]);
+async function bundleExports() {
+  const chunks = await bundleCommonJs();
+  if (IS_PACK) {
+    chunks.push(...(await bundleModules()), ...(await bundleAbstractLevel()));
+    const inputs = [...chunks.flatMap(({ moduleIds }) => moduleIds), ...copyHeaders()];
+    writeLicenses('dist/THIRD-PARTY-LICENSES.txt', inputs);
+    writeSbom('dist/sbom.cdx.json', '.', [...inputs, ...(await import('./console.mjs')).inputs]);
+  }
+  forwardReleasedPaths();
 }
-forwardReleasedPaths();
+
+// An earlier copy would be stale, and must not be packed.
+rmSync('dist/start', { recursive: true, force: true });
+if (process.argv.includes('--start')) write(await moduleChunks('dist/start'));
+else await bundleExports();

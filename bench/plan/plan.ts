@@ -7,8 +7,8 @@
 import type { Acks } from '../../src/client/options.js';
 import type { FlushMode } from '../../src/disk/disk.js';
 import type { Compression } from '../../src/record/types.js';
-import type { Arrivals } from '../load/arrivals.js';
 import type { FloorStorage } from '../floor/floor-cluster.js';
+import type { Arrivals } from '../load/arrivals.js';
 import type { RecordsPlan } from '../payload/templates.js';
 import {
   type BenchEnvironment,
@@ -18,7 +18,7 @@ import {
   namedEnvironment,
   type RemoteKind,
 } from './environments.js';
-import { type Fault, FAULT_NAMES } from './fault.js';
+import { FAULT_NAMES, type Fault } from './fault.js';
 import { combinationsOf, type Variant, variantText } from './variants.js';
 import type { WorkloadPlan } from './workload-plan.js';
 
@@ -153,7 +153,7 @@ export const PRESETS: Readonly<Record<PresetName, Omit<BenchPlan, 'preset'> & { 
     // Beyond this, a run leaves out what it can do without, which ends it within four minutes unless the machine is slow.
     // It still injects all its faults.
     budgetSeconds: 225,
-    about: 'speed and loss by setting, and advice for a workload, in 4 to 5 minutes',
+    about: 'speed and loss by setting, and advice for a workload, in 4 minutes',
   },
   quick: {
     ...BASE,

@@ -1,27 +1,29 @@
-import { spawn } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { cpus } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { beforeEach, describe, expect, onTestFinished, test } from 'vitest';
-import { compiled } from '../../harness/package-root.js';
-import { readResult } from '../../bench/result/read-result.js';
 import { resultCsv } from '../../bench/report/csv.js';
+import { readResult } from '../../bench/result/read-result.js';
 import type { BenchResult } from '../../bench/result/result.js';
+import { compiled, packageRoot } from '../../harness/package-root.js';
 import { varve as inThisProcess } from '../cli/varve.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 import { figuresMissing } from './screen-figures.js';
 import { processesWith } from './support.js';
 
 let folder: string;
+let program: string;
 
 beforeEach(() => {
   folder = temporaryDirectory();
+  program = compiled('src/cli/main.js');
 });
 
 /** Runs the compiled command in the test's folder. `onOutput` sees its standard error while it runs. */
 async function varve(args: readonly string[], onOutput?: (stderr: string, pid: number) => void) {
-  const child = spawn(process.execPath, [compiled('src/cli/main.js'), 'bench', ...args], {
+  const child = spawn(process.execPath, [program, 'bench', ...args], {
     cwd: folder,
     stdio: ['ignore', 'pipe', 'pipe'],
   });
@@ -33,8 +35,8 @@ async function varve(args: readonly string[], onOutput?: (stderr: string, pid: n
 }
 
 /** Runs a benchmark that must succeed, and reads its result. */
-async function bench(flags: string) {
-  const { code, stdout, stderr } = await varve(`${flags} --json out.json`.split(' '));
+async function bench(flags: string, onOutput?: Parameters<typeof varve>[1]) {
+  const { code, stdout, stderr } = await varve(`${flags} --json out.json`.split(' '), onOutput);
   expect(code, stderr + stdout).toBe(0);
   return { stdout, stderr, result: JSON.parse(readFileSync(join(folder, 'out.json'), 'utf8')) as BenchResult };
 }
@@ -192,13 +194,26 @@ describe.runIf(process.env['PROCESSES'] === '1')('whole benchmark runs', () => {
     expect(readResult(join(folder, 'out.json'))).toMatchObject({ unfinished: true, valid: false });
   }, 600_000);
 
-  test('an emulated disk and link bound latency from below and throughput from above', async () => {
+  async function expectEmulatedLimits(onOutput?: () => void) {
     const limits = '--fsync-latency 20 --round-trip 10 --bandwidth 100Mbit --rounds 1 --no-kill --window 16';
-    const { stdout, result } = await bench(`${TINY} --preset quick ${limits}`);
+    const { stdout, result } = await bench(`${TINY} --preset quick ${limits}`, onOutput);
     const { lightLoads, cells } = result;
     expect(lightLoads!.find(({ load }) => load === 'one')!.p50Ms).toBeGreaterThan(39);
     expect(cells[0]!.summary.mbPerSecond.max).toBeLessThan(100 / 8 / 2);
     expect(stdout).toContain('custom (emulated)');
+  }
+
+  test('an emulated disk and link bound latency from below and throughput from above', () => expectEmulatedLimits());
+
+  test('the bundled copy of npm start runs its own nodes, under the same emulated limits', async () => {
+    const { scripts } = JSON.parse(readFileSync(join(packageRoot(), 'package.json'), 'utf8'));
+    execFileSync(process.execPath, ['scripts/bundle.mjs', '--start'], { cwd: packageRoot() });
+    program = join(packageRoot(), scripts.start.split(' ')[1]);
+    const nodes = new Set<number>();
+    await expectEmulatedLimits(() => {
+      for (const pid of processesWith(`${program}\0node\0`)) nodes.add(pid);
+    });
+    expect(nodes.size).toBeGreaterThanOrEqual(3);
   });
 
   test('reports the effect of acks, flush and codec, verified against the log', async () => {
