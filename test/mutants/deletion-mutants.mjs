@@ -52,7 +52,7 @@ export const deletionMutants = [
     name: 'new-leader-stamps-at-once',
     says: "a new leader stamps an entry by its own count before it has applied its predecessor's entries",
     file: 'src/machine/running-machine.ts',
-    changes: [['return this.#until(isSettled, undefined);', 'return undefined;']],
+    changes: [['return isSettled() ? undefined : this.#until(isSettled, undefined);', 'return undefined;']],
     killer: { files: ['test/machine/leader-clock.test.ts'], test: 'a command arrives before' },
   },
   {
