@@ -1,6 +1,8 @@
 /** One test for each guarantee that a state machine may rely on, on a model of the replicated log and on an embedded log. */
-import { describe, expect, test, vi } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { logTime } from '../../src/conventions/log-time.js';
 import { VarveError } from '../../src/errors/errors.js';
+import { LeaderClock } from '../../src/machine/leader-clock.js';
 import { type MachineOptions, RunningMachine } from '../../src/machine/running-machine.js';
 import { openStore, runMachine, type StateMachine } from '../../src/main.js';
 import { temporaryDirectory } from '../temporary-directory.js';
@@ -76,6 +78,29 @@ describe('a replicated state machine', () => {
     await commit();
     await refused;
     expect(machines[1]!.machine.lines).toEqual([]);
+  });
+
+  test("a replica that starts from a snapshot knows the log's time, although later entries have earlier stamps", async () => {
+    const create = (): StateMachine<string, number, number> => ({
+      apply: (_, { time }) => time,
+      snapshot: () => 0,
+      restore() {},
+    });
+    const { group, machines, commit, clock } = startGroup(create);
+    const first = machines[0]!.submit('first');
+    await commit();
+    // A new leader of an earlier release could write such stamps.
+    const stamp = vi.spyOn(LeaderClock.prototype, 'stamp').mockReturnValue(logTime(clock.now - 60_000));
+    onTestFinished(() => stamp.mockRestore());
+    const snapshot = machines[0]!.snapshot();
+    await commit();
+    await snapshot;
+    for (const machine of machines) machine.close();
+    const restarted = new RunningMachine(group.members[1]!, create(), {}, clock.environment);
+    group.elect(1, 0);
+    const second = restarted.submit('second');
+    await commit();
+    expect(await second).toBe(await first);
   });
 
   test('notifies waiters when it becomes leader, and when it has stopped', async () => {

@@ -465,7 +465,7 @@ export const clusterMutants = [
     says: 'a state machine that begins with a snapshot does not know what time it was',
     file: 'src/machine/machine-state.ts',
     changes: [['    this.#time = time;\n', '']],
-    killer: machines,
+    killer: { files: ['test/machine/machine.test.ts'], test: 'starts from a snapshot' },
   },
   {
     name: 'trimmed-too-far',
