@@ -110,13 +110,17 @@ test('a stall in a failover is reported at once, and then shrunk, with the log o
   timeout: 600_000,
 }, async () => {
   const file = join(out, 'stalling.mjs');
-  // From its second start on, node 1 only complains.
-  const script =
-    'echo >>$0/starts; test $1 != 1 || test $(wc -l <$0/starts) -lt 2 || { echo stuck; exec sleep 1000; }; cd $2; shift 2; exec "$@"';
+  // The last of the three nodes to restart only complains. The elections decide which node that is, but not its round: it is the third,
+  // so that there is something to shrink. Each shorter schedule stalls too, since it restarts all nodes by its end.
+  const script = [
+    'test -e $0/started && touch $0/restarted; touch $0/started',
+    'test -e $1/restarted -a -e $2/restarted -a -e $3/restarted && { echo stuck; exec sleep 1000; }',
+    'cd $4; shift 4; exec "$@"',
+  ].join('; ');
   writeFileSync(
     file,
     `import target from ${JSON.stringify(join(PLANTED, 'raft-target.mjs'))};
-    export default { ...target, command: (it) => ['sh', '-c', '${script}', it.node.data, it.node.id, ${JSON.stringify(PLANTED)}, ...target.command(it)] };`,
+    export default { ...target, command: (it) => ['sh', '-c', '${script}', it.node.data, ...it.nodes.map((node) => node.data), ${JSON.stringify(PLANTED)}, ...target.command(it)] };`,
   );
   const { code, stdout, stderr } = await torture(
     file,
@@ -128,8 +132,9 @@ test('a stall in a failover is reported at once, and then shrunk, with the log o
     '--patience',
     '8s',
   );
-  expect(stderr).toMatch(/found stop-all:liveness, and shrinking.*log of node 1\n +\| stuck/s);
-  expect(stdout).toMatch(/log of node 1\n +\| stuck.*log of node 3.*shrunk from \d+ steps/s);
+  expect(stderr).toMatch(/found stop-all:liveness, and shrinking.*log of node \d\n +\| stuck/s);
+  expect(stdout).toMatch(/log of node \d\n +\| stuck/);
+  expect(stdout).toMatch(/log of node 1.*log of node 2.*log of node 3.*shrunk from \d+ steps/s);
   expect(code).toBe(11);
 });
 
