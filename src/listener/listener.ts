@@ -24,8 +24,8 @@ import { admission } from './admission.js';
 import { Authenticator } from './authenticator.js';
 import { BrokerConnection, type ConnectionHost, type Protocol } from './connection.js';
 import { advertisedAddress, type ListenerOptions, listenersOf, resolveListenerOptions, settingOf } from './options.js';
-import { type Resources, resourcesOf } from './resources.js';
 import { FreezeWatch } from './request-origin.js';
+import { type Resources, resourcesOf } from './resources.js';
 import { type BoundAddress, listenTls, type SecureSocket } from './tls-server.js';
 import { Unauthenticated } from './unauthenticated.js';
 
@@ -76,6 +76,8 @@ export class BrokerListener {
   #named: readonly BrokerListener[] = [];
   /** False until all ports of the protocol are open; connections are refused until then. */
   #isServing = false;
+  /** All input that arrived before this time has been read, so a client's deadlines are compared with it, and not with the clock. */
+  #readUpTo = Number.NEGATIVE_INFINITY;
 
   private constructor(
     node: Node,
@@ -262,9 +264,14 @@ export class BrokerListener {
     this.#node.advertise(name, this.#address);
     const sweepMs = Math.min(SWEEP_MS, options.authenticationTimeoutMs / 2, options.frameTimeoutMs / 2);
     // The sweep is deferred by a turn, so that after a blocked event loop, clients' input is read before their timeouts are checked.
+    // Its time is taken before that turn, in which the node may freeze too.
     const timer = environment.every(sweepMs, () => {
+      const now = environment.monotonic();
       this.#host.freezes.expectTimer(sweepMs);
-      environment.nextTurn(() => this.#sweep());
+      environment.nextTurn(() => {
+        this.#readUpTo = now;
+        this.#sweep();
+      });
     });
     this.#host.freezes.expectTimer(sweepMs);
     timer.unref();
@@ -361,7 +368,7 @@ export class BrokerListener {
 
   #sweep(): void {
     this.#followNode();
-    const now = this.#node.environment.monotonic();
+    const now = this.#readUpTo;
     const { authenticationTimeoutMs } = this.#host.options;
     for (const client of this.#clients.values()) {
       const { socket, timedFrom, connection } = client;

@@ -1,7 +1,8 @@
 /** Adds an MQTT listener to a node. */
+
+import { type RunningListener, startListener } from '../../listener/kit.js';
 import type { Metric, Node, NodeOptions } from '../../main.js';
 import { queueMachines } from '../../queue/main.js';
-import { type RunningListener, startListener } from '../../listener/kit.js';
 import { Broker } from './broker.js';
 import { type Host, MqttConnection } from './connection.js';
 import { runDuties } from './duties.js';
@@ -64,12 +65,19 @@ export async function listenMqtt(node: Node, options: MqttOptions = {}): Promise
     connections,
     broker: () => brokerOf(node, settings.maxRetainedBytes),
   };
+  /** All input that arrived before this time has been read, so a client's silence is known only up to it. */
+  let readUpTo = environment.monotonic();
   const check = (hasAccessChanged: boolean): void => {
-    const now = environment.monotonic();
-    for (const connection of connections) connection.check(now, hasAccessChanged);
+    for (const connection of connections) connection.check(readUpTo, hasAccessChanged);
   };
-  // Defer the check, so that input that arrived while the event loop was blocked is read first.
-  const timer = environment.every(CHECK_MS, () => environment.nextTurn(() => check(false)));
+  // The check is deferred, so that waiting input is read first. Its time is taken before that, since the node may freeze in between.
+  const timer = environment.every(CHECK_MS, () => {
+    const now = environment.monotonic();
+    environment.nextTurn(() => {
+      readUpTo = now;
+      check(false);
+    });
+  });
   timer.unref();
   const unwatch = node.access.watch(() => environment.nextTurn(() => check(true)));
   const { listener, opened } = await startListener(
