@@ -1,17 +1,17 @@
 /** `varve torture doctor`: lists the faults that this machine can inject, and how to enable the others. */
 import { createServer } from 'node:net';
-import { Command } from 'commander';
 import Table from 'cli-table3';
+import { Command } from 'commander';
 import { Cleanup } from '../harness/cleanup.js';
+import { PROXY_HOST } from '../harness/cluster/faulty-network.js';
+import { whyNoPackets } from '../harness/cluster/packet-network.js';
+import { type FileSystem, whyNoPowerCut } from '../harness/power/powered-disk.js';
 import { PLAIN } from '../harness/report/table.js';
 import { VarveError } from '../src/errors/errors.js';
-import { type FileSystem, whyNoPowerCut } from '../harness/power/powered-disk.js';
 import { LEVELS, type Level } from './processes/arena.js';
 import { whyNoClock } from './processes/injection/faked-clock.js';
-import { PROXY_HOST } from '../harness/cluster/faulty-network.js';
-import { FOR_HOSTS, NEMESES, type NemesisName, nemesesOf } from './processes/nemeses.js';
-import { whyNoPackets } from '../harness/cluster/packet-network.js';
 import { whyNoTracer } from './processes/injection/tracer.js';
+import { FOR_HOSTS, NEMESES, type NemesisName, nemesesOf } from './processes/nemeses.js';
 
 /** Why a fault is unavailable on this machine, and how to fix that. */
 export interface Obstacle {
@@ -57,7 +57,7 @@ function remedyForDisks(): string {
 async function whyNoDisks(fileSystem?: FileSystem): Promise<string | undefined> {
   const cleanup = new Cleanup();
   try {
-    return await whyNoPowerCut(fileSystem, cleanup.folder(), (undo) => cleanup.atEnd(undo));
+    return await cleanup.uninterrupted(whyNoPowerCut(fileSystem, cleanup.folder(), (undo) => cleanup.atEnd(undo)));
   } finally {
     await cleanup.finish();
   }

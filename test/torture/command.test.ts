@@ -1,14 +1,15 @@
 /** `varve torture` as used from scripts: replaying a seed, traces, JSON output, and invalid arguments. */
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { readdirSync, readFileSync } from 'node:fs';
+import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { plantMutant } from '../../harness/mutant.js';
 import { whyNoPowerCut } from '../../harness/power/powered-disk.js';
+import { findProgram } from '../../harness/programs.js';
 import type { TimelineData } from '../../torture/outcome/timeline.js';
-import { temporaryDirectory } from '../temporary-directory.js';
 import { PROGRAM, varve } from '../cli/varve.js';
+import { temporaryDirectory } from '../temporary-directory.js';
 
 const torture = (...args: string[]) => spawnSync(process.execPath, [PROGRAM, 'torture', ...args], { encoding: 'utf8' });
 
@@ -96,13 +97,20 @@ test.skipIf(noDisks)("an interrupted check of this machine's capabilities cleans
     readFileSync('/proc/mounts', 'utf8')
       .split('\n')
       .filter((line) => line.includes(folder));
+  // The check needs python3 while its disk is mounted. This one waits for the signal, so that the test cannot miss that moment.
+  const programs = temporaryDirectory({ onDisk: true });
+  const gate = join(programs, 'closed');
+  writeFileSync(gate, '');
+  const waiting = `#!/bin/sh\nwhile test -e ${gate}; do sleep 0.05; done; exec ${findProgram('python3')} "$@"`;
+  writeFileSync(join(programs, 'python3'), waiting, { mode: 0o755 });
   const doctor = spawn(process.execPath, [PROGRAM, 'torture', 'doctor'], {
-    env: { ...process.env, TMPDIR: folder },
+    env: { ...process.env, TMPDIR: folder, PATH: `${programs}:${process.env['PATH']}` },
     stdio: 'ignore',
   });
   onTestFinished(() => void doctor.kill('SIGKILL'));
   await expect.poll(mounts, { timeout: 60_000, interval: 5 }).not.toEqual([]);
   doctor.kill('SIGTERM');
+  rmSync(gate);
   await once(doctor, 'exit');
   expect(mounts()).toEqual([]);
   expect(readdirSync(folder)).toEqual([]);
