@@ -3,7 +3,7 @@ import { expect, test, vi } from 'vitest';
 import { openQueues, queueMachines } from '../../src/queue/main.js';
 import { serveClients } from '../../src/queue/service/serve-clients.js';
 import { freePorts, startCluster, until } from '../cluster/harness.js';
-import { fastDirectory } from '../temporary-directory.js';
+import { temporaryDirectory } from '../temporary-directory.js';
 import { varve as run, startVarve } from './varve.js';
 
 test('an operator lists, inspects, redrives and purges queues, and sees their metrics', async () => {
@@ -73,7 +73,7 @@ test("a node without a broker's listener creates its first queue on request, and
     '--cluster-id',
     'a',
     '--data',
-    fastDirectory(),
+    temporaryDirectory(),
     '--format-if-missing',
     '--listen',
     broker,

@@ -3,10 +3,10 @@ import { Server } from 'node:net';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { openQueues, queueMachines } from '../../src/queue/main.js';
 import { eventually, startCluster } from '../cluster/harness.js';
-import { fastDirectory } from '../temporary-directory.js';
+import { temporaryDirectory } from '../temporary-directory.js';
 
 const FORMS = {
-  folder: (onEvent) => openQueues({ directory: fastDirectory(), onEvent }),
+  folder: (onEvent) => openQueues({ directory: temporaryDirectory(), onEvent }),
   async client(onEvent) {
     const cluster = await startCluster(1, { machines: queueMachines() });
     await openQueues(cluster.node(1), { shards: 2 });
@@ -55,7 +55,10 @@ describe.each(Object.keys(FORMS))('%s', (form) => {
     expect(await queues.redrive('failed')).toBe(1);
     await eventually(() => expect(sent).toEqual([Buffer.from('héllo')]));
     expect(await Promise.all(workers.map((worker) => worker.stop()))).toEqual([true, true]);
-    expect(await queues.stats('mail')).toMatchObject({ ready: 0, unacknowledged: 0, consumers: 0 });
+    // A worker that stops waits only a second for the end of its consumer.
+    await eventually(async () =>
+      expect(await queues.stats('mail')).toMatchObject({ ready: 0, unacknowledged: 0, consumers: 0 }),
+    );
   });
 
   test('a duplicate is reported, delayed jobs are listed, and a handle means only its own queue', async () => {
@@ -110,7 +113,7 @@ describe.each(Object.keys(FORMS))('%s', (form) => {
 
 test('a folder opens no port, keeps its jobs, and is open in one place at a time', async () => {
   const listen = vi.spyOn(Server.prototype, 'listen');
-  const directory = `${fastDirectory()}/new/jobs`;
+  const directory = `${temporaryDirectory()}/new/jobs`;
   const first = await openQueues({ directory });
   await first.declare('mail');
   await first.publish('mail', { body: 'kept' });

@@ -8,7 +8,7 @@ import { compiled } from '../../harness/package-root.js';
 import { openQueues } from '../../src/queue/main.js';
 import { startVarve, stop } from '../cli/varve.js';
 import { eventually, freePorts, sleep } from '../cluster/harness.js';
-import { fastDirectory } from '../temporary-directory.js';
+import { temporaryDirectory } from '../temporary-directory.js';
 
 const WORKER = `
 const [library, brokers, log, leaseMs] = process.argv.slice(1);
@@ -23,7 +23,7 @@ console.log('working');`;
 test('workers lose no job and run none twice through a rolling restart, and lose none when they are killed', {
   timeout: 240_000,
 }, async () => {
-  const folder = fastDirectory();
+  const folder = temporaryDirectory();
   const log = join(folder, 'runs');
   appendFileSync(log, '');
   const brokers = (await freePorts(3)).map((port) => `127.0.0.1:${port}`);
