@@ -21,22 +21,35 @@ beforeEach(() => {
   program = compiled('src/cli/main.js');
 });
 
-/** Runs the compiled command in the test's folder. `onOutput` sees its standard error while it runs. */
-async function varve(args: readonly string[], onOutput?: (stderr: string, pid: number) => void) {
-  const child = spawn(process.execPath, [program, 'bench', ...args], {
+/** Makes a program send itself SIGINT when it says `text`. A signal from the test would come late if the test's process stalled. */
+function interruptingAt(text: string): string[] {
+  const source = `const write = process.stderr.write.bind(process.stderr);
+    process.stderr.write = (said, ...rest) => {
+      if (String(said).includes(${JSON.stringify(text)})) {
+        process.stderr.write = write;
+        process.kill(process.pid, 'SIGINT');
+      }
+      return write(said, ...rest);
+    };`;
+  return ['--import', `data:text/javascript,${encodeURIComponent(source)}`];
+}
+
+/** Runs the compiled command in the test's folder. `onOutput` is called whenever it writes to its standard error. */
+async function varve(args: readonly string[], { nodeFlags = [], onOutput = () => {} } = {}) {
+  const child = spawn(process.execPath, [...nodeFlags, program, 'bench', ...args], {
     cwd: folder,
     stdio: ['ignore', 'pipe', 'pipe'],
   });
   const output = { stdout: '', stderr: '' };
   for (const name of ['stdout', 'stderr']) child[name].setEncoding('utf8').on('data', (text) => (output[name] += text));
-  child.stderr.on('data', () => onOutput?.(output.stderr, child.pid!));
+  child.stderr.on('data', onOutput);
   const [code, signal] = await once(child, 'close');
   return { code, signal, ...output };
 }
 
 /** Runs a benchmark that must succeed, and reads its result. */
-async function bench(flags: string, onOutput?: Parameters<typeof varve>[1]) {
-  const { code, stdout, stderr } = await varve(`${flags} --json out.json`.split(' '), onOutput);
+async function bench(flags: string, onOutput?: () => void) {
+  const { code, stdout, stderr } = await varve(`${flags} --json out.json`.split(' '), { onOutput });
   expect(code, stderr + stdout).toBe(0);
   return { stdout, stderr, result: JSON.parse(readFileSync(join(folder, 'out.json'), 'utf8')) as BenchResult };
 }
@@ -56,7 +69,10 @@ describe('varve bench, on a real cluster', () => {
       expect(round.verified.verified).toBeGreaterThan(0);
       expect(round.verified).toMatchObject({ lost: 0, duplicates: 0, outOfOrder: 0, corrupt: 0, foreign: 0, holes: 0 });
       expect(round.ratioToFloor).toBeGreaterThan(0);
-      expect(round.syncsPerSecond).toBeGreaterThan(0);
+      // A stall can bring an election. Two leaders' syncs cannot be compared, so such a round has none, and the run says why.
+      const election = `round ${round.round + 1}: the leader changed`;
+      if (!result.warnings.some((warning) => warning.includes(election)))
+        expect(round.syncsPerSecond).toBeGreaterThan(0);
     }
     expect(result.floors.map(({ kind, storage }) => `${kind} ${storage}`).sort()).toEqual([
       'server disk',
@@ -85,12 +101,9 @@ describe('varve bench, on a real cluster', () => {
 
   test('stops its nodes and removes their data when interrupted, and can resume', async () => {
     const args = `${TINY} --rounds 2 --no-kill --no-curves --csv rounds.csv`.split(' ');
-    let signalled = false;
-    const { code, signal, stderr } = await varve([...args, '--dir', join(folder, 'data')], (said, pid) => {
-      // Interrupt in the middle of the second round.
-      if (signalled || !said.includes('[4/')) return;
-      signalled = true;
-      process.kill(pid, 'SIGINT');
+    const { code, signal, stderr } = await varve([...args, '--dir', join(folder, 'data')], {
+      // Step 4 is in the middle of the second round.
+      nodeFlags: interruptingAt('[4/'),
     });
     expect({ code, signal }).toEqual({ code: 130, signal: null });
     expect(readdirSync(join(folder, 'data'))).toEqual([]);
@@ -112,7 +125,7 @@ describe('varve bench, on a real cluster', () => {
     // The files that the interrupt left partial are complete too.
     expect(readResult(join(kept, 'report.html')).unfinished).toBeUndefined();
     expect(readFileSync(join(folder, 'rounds.csv'), 'utf8')).toBe(resultCsv(result));
-  }, 120_000);
+  }, 600_000);
 });
 
 // These tests take 10 to 30 s of CPU time each, so CI runs them in a separate step.
@@ -133,12 +146,7 @@ describe.runIf(process.env['PROCESSES'] === '1')('whole benchmark runs', () => {
 
   test('--acks prints its table early, keeps it when interrupted, and resumes with the same figures in every output', async () => {
     const flags = '--acks 1,all --seconds 0.1 --warmup 0.02 --faults cut-off --json first.json';
-    let signalled = false;
-    const first = await varve(flags.split(' '), (said, pid) => {
-      if (signalled || !said.includes('round 2')) return;
-      signalled = true;
-      process.kill(pid, 'SIGINT');
-    });
+    const first = await varve(flags.split(' '), { nodeFlags: interruptingAt('round 2') });
     expect(first.code).toBe(130);
     expect(first.stdout).toMatch(/What acks and flush cost and lose.*A first look.*was interrupted/s);
     const kept = readResult(join(folder, 'first.json'));
@@ -180,15 +188,8 @@ describe.runIf(process.env['PROCESSES'] === '1')('whole benchmark runs', () => {
       spawn(process.execPath, ['-e', 'setTimeout(process.exit, 12e4); (function spin() { setImmediate(spin); })()']),
     );
     onTestFinished(() => others.forEach((other) => void other.kill()));
-    let signalled = false;
-    const { code, stdout } = await varve(
-      '--acks all --no-kill --seconds 0.2 --warmup 0 --json out.json'.split(' '),
-      (said, pid) => {
-        if (signalled || !said.includes('--resume')) return;
-        signalled = true;
-        process.kill(pid, 'SIGINT');
-      },
-    );
+    const flags = '--acks all --no-kill --seconds 0.2 --warmup 0 --json out.json';
+    const { code, stdout } = await varve(flags.split(' '), { nodeFlags: interruptingAt('--resume') });
     expect(code).toBe(130);
     expect(stdout).toMatch(/Invalid run.*round 1: other programs.*What acks and flush/s);
     expect(readResult(join(folder, 'out.json'))).toMatchObject({ unfinished: true, valid: false });

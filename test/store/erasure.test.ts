@@ -1,7 +1,7 @@
 // An erasure replaces the journal's files, on real disks and beside the appends of other logs.
-import { cpSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { filesWith } from '../files-with.js';
+import { copyFiles } from '../log/crash-image.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 import { openStore } from './small-store.js';
 
@@ -36,9 +36,7 @@ test.each([
   expect(filesWith(folder, 'SECRET')).toEqual([]);
 
   // A copy of the open directory is what a crash would leave.
-  const copy = temporaryDirectory();
-  cpSync(folder, copy, { recursive: true });
-  await using recovered = await openStore(copy);
+  await using recovered = await openStore(copyFiles(folder));
   expect((await recovered.openLog('other', 0)).end).toBe(other.end);
   expect((await (await recovered.openLog('people', 0)).read(end)).records.map(({ value }) => `${value}`)).toEqual([
     'kept',

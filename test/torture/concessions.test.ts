@@ -154,7 +154,11 @@ const PLANTS: Record<string, Plant | Plant[]> = {
     text: /inconclusive majorities: in a traced failover, node 2 exits/,
   },
   'stops-at-slow-sync': {
-    plant: () => scripts('echo 1 >a; sync a; sync .; echo a; timeout 2 sync a a a a a a || { rm a; exit 1; }; echo a'),
+    // Only a run with a fault has this variable, so a slow machine cannot stop the first recording.
+    plant: () =>
+      scripts(
+        'echo 1 >a; sync a; sync .; echo a; timeout $((UV_THREADPOOL_SIZE)) sync a a a a a a || { rm a; exit 1; }; echo a',
+      ),
     options: { only: ['hold-fsync'] },
     code: 10,
     text: /fault +hold-fsync: .* then a restart/,

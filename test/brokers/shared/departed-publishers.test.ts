@@ -38,7 +38,7 @@ const times = (frame: (number: number) => Buffer) => Array.from({ length: MESSAG
 const rocketmqSend = (flag: number) => (opaque: number) =>
   jsonFrame({ code: Request.SendV2, opaque, flag, extFields: sendFields(TOPIC) }, BODY);
 
-/** Connects, and waits until the handshake has been answered. */
+/** Connects without heartbeats, which these clients never send, and waits until the handshake has been answered. */
 async function open(listener: string): Promise<{ socket: Socket; clientId: string }> {
   const socket = connect(ports[listener]!, '127.0.0.1').on('error', () => {});
   const clientId = `client-${++connections}`;
@@ -56,7 +56,7 @@ async function open(listener: string): Promise<{ socket: Socket; clientId: strin
       : 1 + framesIn(bytes.subarray(dialect.frameBytes(bytes)));
   let received = Buffer.alloc(0);
   socket.on('data', (chunk) => (received = Buffer.concat([received, chunk])));
-  socket.write(Buffer.concat(dialect.hello(clientId)));
+  socket.write(Buffer.concat(dialect.hello(clientId, 0)));
   await until(`${listener} has answered`, () => isLast?.(received) ?? received.length > 0);
   return { socket, clientId };
 }

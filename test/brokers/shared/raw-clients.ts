@@ -16,9 +16,9 @@ import * as mqtt from '../../../src/brokers/mqtt/packets.js';
 import { listenRocketmq, rocketmqMachines } from '../../../src/brokers/rocketmq/listener.js';
 import { Request } from '../../../src/brokers/rocketmq/protocol/codes.js';
 import * as rocketmq from '../../../src/brokers/rocketmq/protocol/command.js';
-import type { ListenerOptions, RunningListener } from '../../../src/listener/kit.js';
 import { Field, tableOf } from '../../../src/exchange/format/field-table.js';
 import { encodeProperties } from '../../../src/exchange/format/properties.js';
+import type { ListenerOptions, RunningListener } from '../../../src/listener/kit.js';
 import { BatchBuilder, type Node } from '../../../src/main.js';
 import { queueMachines } from '../../../src/queue/main.js';
 import { SimulatedHost } from '../../cluster/simulated-host.js';
@@ -33,12 +33,12 @@ export const ALL_MACHINES = {
 export const TOPIC = 'jobs';
 export const BODY = Buffer.alloc(8192, '~');
 
-/** One protocol's frames. Clients ask for heartbeats of one second, where the protocol has them. */
+/** One protocol's frames. Where the protocol has heartbeats, clients ask for them every second by default. */
 export interface Dialect {
   listen(node: Node, options: ListenerOptions): Promise<RunningListener>;
   frameBytes(head: Buffer): number;
-  /** The handshake frames, of which the last gets a response. */
-  hello(clientId: string): Buffer[];
+  /** The handshake frames, of which the last gets a response. @param heartbeatSeconds 0 for no heartbeats */
+  hello(clientId: string, heartbeatSeconds?: number): Buffer[];
   heartbeat?: Buffer;
   /** @param number the message's number, from 1 */
   publish(clientId: string, number: number): Buffer;
@@ -115,14 +115,14 @@ export const DIALECTS = {
   amqp: {
     listen: (node, options) => listenAmqp(node, { ...options, allowAnonymous: true }),
     frameBytes: amqp.frameBytes,
-    hello: (clientId) => [
+    hello: (clientId, heartbeat = 1) => [
       amqp.PROTOCOL_HEADER,
       amqpMethod('connection.start-ok', {
         mechanism: 'PLAIN',
         response: Buffer.from('\0any\0'),
         properties: tableOf({ connection_name: Field.text(clientId) }),
       }),
-      amqpMethod('connection.tune-ok', { channelMax: 1, frameMax: 131_072, heartbeat: 1 }),
+      amqpMethod('connection.tune-ok', { channelMax: 1, frameMax: 131_072, heartbeat }),
       amqpMethod('connection.open', { vhost: '/' }),
       amqpMethod('channel.open'),
       amqpMethod('queue.declare', { queue: TOPIC, durable: true }),
@@ -139,7 +139,7 @@ export const DIALECTS = {
   mqtt: {
     listen: listenMqtt,
     frameBytes: mqtt.packetBytes,
-    hello: (clientId) => [mqtt.encode({ cmd: 'connect', protocolVersion: 5, clientId, keepalive: 1 }, 5)],
+    hello: (clientId, keepalive = 1) => [mqtt.encode({ cmd: 'connect', protocolVersion: 5, clientId, keepalive }, 5)],
     heartbeat: mqtt.encode({ cmd: 'pingreq' }, 5),
     publish: (_, messageId) =>
       mqtt.encode({ cmd: 'publish', topic: TOPIC, payload: BODY, qos: 1, retain: false, dup: false, messageId }, 5),
@@ -153,8 +153,10 @@ export const DIALECTS = {
   stomp: {
     listen: listenStomp,
     frameBytes: (head) => (head[0] === 10 ? 1 : head.indexOf(0) + 1),
-    hello: (clientId) => [
-      Buffer.from(`CONNECT\naccept-version:1.2\nheart-beat:1000,1000\nclient-id:${clientId}\n\n\0`),
+    hello: (clientId, seconds = 1) => [
+      Buffer.from(
+        `CONNECT\naccept-version:1.2\nheart-beat:${1000 * seconds},${1000 * seconds}\nclient-id:${clientId}\n\n\0`,
+      ),
     ],
     heartbeat: Buffer.from('\n'),
     publish: (_, number) => Buffer.from(`SEND\ndestination:/queue/${TOPIC}\nreceipt:${number}\n\n${BODY}\0`),
@@ -164,11 +166,11 @@ export const DIALECTS = {
   openwire: {
     listen: listenOpenWire,
     frameBytes: prefixed,
-    hello: (clientId) => [
+    hello: (clientId, seconds = 1) => [
       openWireCommand({
         type: 'WireFormatInfo',
         version: openwire.VERSIONS.max,
-        properties: encodeOptions({ properties: { MaxInactivityDuration: 1000n } }),
+        properties: encodeOptions({ properties: { MaxInactivityDuration: BigInt(1000 * seconds) } }),
       }),
       openWireCommand({ type: 'ConnectionInfo', connectionId: { type: 'ConnectionId', value: clientId }, clientId }),
     ],
