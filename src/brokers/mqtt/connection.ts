@@ -1,13 +1,13 @@
 /** One MQTT connection, from its CONNECT until it has released its messages and its client id. */
 import type { IConnectPacket, IDisconnectPacket, Packet } from 'mqtt-packet';
+import type { BrokerConnection, FrameHandler, QuotaKind, RequestBudget } from '../../listener/kit.js';
 import { isTransient, type Node, VarveError } from '../../main.js';
 import type { Queue } from '../../queue/main.js';
-import type { BrokerConnection, FrameHandler, QuotaKind, RequestBudget } from '../../listener/kit.js';
 import type { Broker, Member } from './broker.js';
 import { Client } from './client.js';
 import type { Connected } from './machine.js';
 import type { MqttSettings } from './options.js';
-import { type Decoded, decode, encode, expandedBytes, packetBytes, Reason, MqttError } from './packets.js';
+import { type Decoded, decode, encode, expandedBytes, MqttError, packetBytes, Reason } from './packets.js';
 import { MAX_TOPIC_ALIAS, Publisher } from './publisher.js';
 import { Subscriptions } from './subscriptions.js';
 
@@ -130,7 +130,10 @@ export class MqttConnection implements FrameHandler, Member {
       const work = this.#handle(packet);
       if (work === undefined) return undefined;
       this.#unanswered++;
-      return work.then(() => this.#unanswered--);
+      return work.then(() => {
+        this.#unanswered--;
+        this.#excuseSilence();
+      });
     } catch (error) {
       return this.#fail(error);
     }
@@ -169,13 +172,14 @@ export class MqttConnection implements FrameHandler, Member {
   /**
    * Checks the connection; call it about once a second. Silence is not a timeout while packets await a response, since
    * the broker may not be reading.
+   * @param now a time up to which all input has been read
    */
   check(now: number, hasAccessChanged: boolean): void {
     if (this.#transport.closed) return;
     try {
       if (this.#state === 'open' && hasAccessChanged) this.#session!.client.checkVirtualHost();
       if (this.#state === 'open') this.#session!.subscriptions.check(now);
-      if (this.#state === 'open' && this.#unanswered > 0) this.#heardAt = Math.max(this.#heardAt, now);
+      if (this.#state === 'open' && this.#unanswered > 0) this.#excuseSilence();
       if (this.#state === 'open' && this.#transport.isThrottled) this.#keepAlive(now);
       if (now - this.#heardAt <= this.#patienceMs) return;
       if (this.#state === 'open' || this.#state === 'new')
@@ -186,9 +190,14 @@ export class MqttConnection implements FrameHandler, Member {
     }
   }
 
+  /** The keep-alive counts from now, since the broker may not have been reading. */
+  #excuseSilence(): void {
+    this.#heardAt = Math.max(this.#heardAt, this.#transport.environment.monotonic());
+  }
+
   /** Sends unrequested PINGRESPs: a throttled client's PINGREQ may still be unread, and it would disconnect. */
   #keepAlive(now: number): void {
-    this.#heardAt = Math.max(this.#heardAt, now);
+    this.#excuseSilence();
     if (this.#patienceMs === Infinity || now - this.#pongedAt < this.#patienceMs / PONGS_PER_TIMEOUT) return;
     this.#pongedAt = now;
     this.#write({ cmd: 'pingresp' });
