@@ -68,7 +68,7 @@ export function sustainableRate(
 
 /** Whether the fault is expected to lose records under this setting, unless it happens right after an fsync. */
 export function exposes(fault: Fault, cell: CellSettings): boolean {
-  if (fault === 'power-all') return cell.flush !== 'sync';
+  if (fault === 'power-all' || (fault === 'power-leader' && cell.replicas === 1)) return cell.flush !== 'sync';
   // Without a majority, nobody replaces an isolated leader, and it returns with its log.
   return fault === 'cut-off' && cell.acks !== 'all' && outlivesOneNode(cell);
 }

@@ -42,6 +42,12 @@ test.each(['start', 'quick'])(
   },
 );
 
+test('a power cut of the leader is expected to lose records only without fsync and without another replica', () => {
+  const strikes = strikesOf(planFrom({ replicas: '1,3', flush: 'sync,none', faults: 'power-leader' }));
+  const exposed = strikes.flatMap(({ fault, cells }) => cells.filter((cell) => exposes(fault, cell)));
+  expect(new Set(exposed.map(({ replicas, flush }) => `${replicas} ${flush}`))).toEqual(new Set(['1 none']));
+});
+
 test('the preset start drops no fault to save time', () => {
   expect(strikesOf(planFrom({ preset: 'start' })).map(({ isRequired }) => isRequired)).toEqual(Array(7).fill(true));
 });
