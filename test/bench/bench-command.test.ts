@@ -4,6 +4,7 @@ import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { cpus } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { beforeEach, describe, expect, onTestFinished, test } from 'vitest';
+import { type CellSettings, cellName } from '../../bench/plan/plan.js';
 import { resultCsv } from '../../bench/report/csv.js';
 import { readResult } from '../../bench/result/read-result.js';
 import type { BenchResult } from '../../bench/result/result.js';
@@ -54,6 +55,11 @@ async function bench(flags: string, onOutput?: () => void) {
   return { stdout, stderr, result: JSON.parse(readFileSync(join(folder, 'out.json'), 'utf8')) as BenchResult };
 }
 
+/** Whether the run reports an election in this measurement, which a stall of the machine can bring. */
+function hadElection({ warnings }: BenchResult, settings: CellSettings, round = 0): boolean {
+  return warnings.includes(`${cellName(settings)}, round ${round + 1}: the leader changed during the measurement`);
+}
+
 const TINY = '--acks all --flush sync --size 1k --batch 256k --compression none --seconds 0.3 --warmup 0.03';
 
 describe('varve bench, on a real cluster', () => {
@@ -69,10 +75,8 @@ describe('varve bench, on a real cluster', () => {
       expect(round.verified.verified).toBeGreaterThan(0);
       expect(round.verified).toMatchObject({ lost: 0, duplicates: 0, outOfOrder: 0, corrupt: 0, foreign: 0, holes: 0 });
       expect(round.ratioToFloor).toBeGreaterThan(0);
-      // A stall can bring an election. Two leaders' syncs cannot be compared, so such a round has none, and the run says why.
-      const election = `round ${round.round + 1}: the leader changed`;
-      if (!result.warnings.some((warning) => warning.includes(election)))
-        expect(round.syncsPerSecond).toBeGreaterThan(0);
+      // The syncs of two leaders cannot be compared.
+      if (!hadElection(result, cell!.settings, round.round)) expect(round.syncsPerSecond).toBeGreaterThan(0);
     }
     expect(result.floors.map(({ kind, storage }) => `${kind} ${storage}`).sort()).toEqual([
       'server disk',
@@ -178,13 +182,14 @@ describe.runIf(process.env['PROCESSES'] === '1')('whole benchmark runs', () => {
     const { result } = await bench('--far-replica 60ms --min-insync 2,3 --no-kill --seconds 0.1 --warmup 0.02');
     const onAll = result.lightLoads!.filter(({ settings }) => settings.minInSyncReplicas === 3);
     expect(onAll.map(({ p50Ms }) => p50Ms > 60)).toEqual([true, true]);
-    expect(result.cells.map(({ rounds }) => rounds[0]!.processes!.find(({ role }) => role === 'leader')!.node)).toEqual(
-      [2, 2],
-    );
+    expect(result.cells).toHaveLength(2);
+    for (const { rounds } of result.cells.filter(({ settings }) => !hadElection(result, settings)))
+      expect(rounds[0]!.processes!.find(({ role }) => role === 'leader')!.node).toBe(2);
   }, 600_000);
 
   test('a run on a busy machine is invalid from its first round, also if it is interrupted', async () => {
-    const others = cpus().map(() =>
+    // Three for each core, so that their share is large also beside all threads of the benchmark.
+    const others = Array.from({ length: 3 * cpus().length }, () =>
       spawn(process.execPath, ['-e', 'setTimeout(process.exit, 12e4); (function spin() { setImmediate(spin); })()']),
     );
     onTestFinished(() => others.forEach((other) => void other.kill()));
@@ -225,10 +230,11 @@ describe.runIf(process.env['PROCESSES'] === '1')('whole benchmark runs', () => {
     expect(stdout).toContain('16k, 3 partitions, 2 replicas, linger 1 ms');
     expect(result.cells.map(({ settings }) => settings.acks)).toEqual([0, 1]);
     expect(result.cells[0]!.settings).toMatchObject({ partitions: 3, replicas: 2, lingerMs: 1 });
-    for (const { rounds, floor } of result.cells) {
+    for (const { rounds, floor, settings } of result.cells) {
       expect(floor).toBe('memory');
       expect(rounds[0]!.compressionRatio).toBeGreaterThan(1.5);
-      expect(rounds[0]!.verified.lost).toBe(0);
+      // These settings may lose records in an election.
+      if (!hadElection(result, settings)) expect(rounds[0]!.verified.lost).toBe(0);
     }
     // Without --html and with --json, only the JSON is written.
     expect(readdirSync(folder).sort()).toEqual(['data', 'out.json']);

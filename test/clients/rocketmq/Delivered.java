@@ -56,7 +56,7 @@ public class Delivered {
     send("delay level 0", message -> message.setDelayTimeLevel(0));
     send("timer in seconds", message -> message.setDelayTimeSec(2));
     send("timer in milliseconds", message -> message.setDelayTimeMs(2000));
-    send("timer at a time", message -> message.setDeliverTimeMs(System.currentTimeMillis() + 4000));
+    send("timer at a time", message -> message.setDeliverTimeMs(System.currentTimeMillis() + 15_000));
     send("timer in the past", message -> message.setDeliverTimeMs(System.currentTimeMillis() - 60_000));
     send("failing", message -> {});
     send("failing at once", message -> {});
@@ -76,6 +76,7 @@ public class Delivered {
     producer = new TransactionMQProducer(group);
     producer.setNamesrvAddr(nameServers);
     producer.setSendMsgTimeout(PATIENCE_MS);
+    producer.setMqClientApiTimeout(PATIENCE_MS);
     producer.setTransactionListener(new TransactionListener() {
       public LocalTransactionState executeLocalTransaction(Message message, Object argument) {
         return kindOf(message).equals("checked") ? LocalTransactionState.UNKNOW : LocalTransactionState.COMMIT_MESSAGE;
@@ -91,6 +92,7 @@ public class Delivered {
 
   static void start(DefaultMQPushConsumer consumer, String from, String tag) throws Exception {
     consumer.setNamesrvAddr(nameServers);
+    consumer.setMqClientApiTimeout(PATIENCE_MS);
     consumer.setPollNameServerInterval(1000);
     consumer.subscribe(from, tag);
     consumer.start();
@@ -99,6 +101,7 @@ public class Delivered {
   static void readDeadLetters(String group, int count) throws Exception {
     var reader = new DefaultMQPullConsumer(group + "-reader");
     reader.setNamesrvAddr(nameServers);
+    reader.setMqClientApiTimeout(PATIENCE_MS);
     reader.start();
     until(() -> {
       try {

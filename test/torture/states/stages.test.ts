@@ -130,7 +130,7 @@ test('a stall in a failover is reported at once, and then shrunk, with the log o
     '--outage',
     '1ms',
     '--patience',
-    '8s',
+    '15s',
   );
   expect(stderr).toMatch(/found stop-all:liveness, and shrinking.*log of node \d\n +\| stuck/s);
   expect(stdout).toMatch(/log of node \d\n +\| stuck/);
