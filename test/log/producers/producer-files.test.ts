@@ -331,14 +331,15 @@ describe('dedupe', () => {
   );
 
   test('forgets a producer that was idle for longer than producerIdExpirationMs, and not before', async () => {
-    vi.useFakeTimers({ toFake: ['Date'], now: 1_700_000_000_000 });
+    vi.useFakeTimers({ toFake: ['Date', 'performance'], now: 1_700_000_000_000 });
     const { store, log } = await openEmpty({ producerIdExpirationMs: 60_000 });
     // A record timestamp in 1970 must not make the producer expire.
     produce(log, 1, 0, { timestamp: 1_000_000 });
     await settle(log);
     await store.checkpoint();
     expect(() => produce(log, 1, 5)).toThrow(expect.objectContaining({ code: 'OUT_OF_ORDER_SEQUENCE' }));
-    vi.setSystemTime(1_700_000_060_001);
+    // Both clocks move. A step of the wall clock alone would be doubted, and nothing would expire.
+    vi.advanceTimersByTime(60_001);
     produce(log, 2, 0);
     await settle(log);
     await store.checkpoint();
