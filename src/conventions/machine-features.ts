@@ -48,6 +48,7 @@ export const SHARD_FEATURES = {
   extend: 'queue-workers',
   identify: 'shard-version-6',
   worker: 'queue-clients',
+  revise: 'queue-revisions',
 } as const;
 
 export const TOPOLOGY_FEATURES = {

@@ -217,7 +217,8 @@ class Administration implements AdminRequests, Requester {
   /** Changes the given settings by the next revision, and keeps the others. Null removes a setting. */
   async alter(name: string, changes: QueueChanges): Promise<QueueSettings> {
     checkFields('queue settings', changes, Object.fromEntries(REVISABLE.map((each) => [each, CHECKED_LATER])));
-    const { settings: current } = await this.#engine.withRevision(this.#clientsQueue(name, 'admin'));
+    const queue = this.#clientsQueue(name, 'admin');
+    const { settings: current } = await this.#engine.withRevision(queue);
     if (!isRevisable(current))
       throw new VarveError(
         'INVALID_ARGUMENT',
@@ -226,8 +227,7 @@ class Administration implements AdminRequests, Requester {
     const given = Object.entries(changes).map(([setting, value]) => [setting, value ?? undefined]);
     const wanted = revisionOf({ ...current, ...Object.fromEntries(given), revision: (current.revision ?? 0) + 1 });
     if (changes.deadLetter) this.#authorizeDeadLetters(name, changes.deadLetter.queue);
-    const { queue } = await this.#engine.declareFor(this.origin, name, wanted);
-    if (!isDeepStrictEqual(revisionOf(queue.settings), wanted))
+    if (!(await this.#engine.revise(queue, wanted, this.origin)))
       throw new VarveError(
         'CHANGE_FAILED',
         `queue ${JSON.stringify(name)} was changed by another client: look at it, and repeat`,

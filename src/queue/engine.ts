@@ -23,7 +23,7 @@ import {
 } from './contract/arguments.js';
 import type { OwnerConnection } from './contract/connections.js';
 import { BODY_BYTES_CEILING, LIMITS } from './contract/message-format.js';
-import { DeclarationWarnings, isRevisable, withRevision } from './contract/revisions.js';
+import { DeclarationWarnings, isRevisable, type Revision, withRevision } from './contract/revisions.js';
 import type {
   ConsumeOptions,
   DeadLetterRouter,
@@ -250,6 +250,15 @@ export class Engine implements NodeQueues {
       return queue;
     const [usage] = (await this.shards.of(queue).handle.ask(['stats', [queue.id], true])) as Partial<QueueUsage>[];
     return withRevision(queue, usage?.revision);
+  }
+
+  /** Revises this very queue, where a declaration would create it again after a deletion. @returns false if its revision is no lower */
+  async revise(queue: Queue, revision: Revision, origin: Origin): Promise<boolean> {
+    checkDeclaration(queue.name, revision);
+    requireFeatures(revision, this.#node.cluster.view.featureLevel);
+    const shard = this.shards.of(queue);
+    await shard.handle.confirm(origin);
+    return accepted(queue, await shard.session.submitChange<'revise'>(['revise', queue.id, revision], origin));
   }
 
   async redrive(given: string | Queue, options: Parameters<NodeQueues['redrive']>[1] = {}): Promise<number> {

@@ -98,6 +98,26 @@ test("a node without a broker's listener creates its first queue on request, and
   await queues.close();
 });
 
+test.for([{ isDeclaredAgain: false }, { isDeclaredAgain: true }])(
+  'alter neither creates nor changes another queue if its own is deleted meanwhile (declared again: $isDeclaredAgain)',
+  async ({ isDeclaredAgain }) => {
+    const cluster = await startCluster(1, { machines: queueMachines(), topics: [] });
+    const engine = await openQueues(cluster.node(1), { shards: 1 });
+    await engine.declare('mail');
+    // The command reads the current settings before it writes the new ones.
+    vi.spyOn(engine, 'withRevision').mockImplementationOnce(async (queue) => {
+      await engine.delete('mail');
+      if (isDeclaredAgain) await engine.declare('mail');
+      return queue;
+    });
+    const broker = `127.0.0.1:${cluster.peers[0].port}`;
+    const altered = await run('queue', 'alter', 'mail', '--max-deliveries', '1', '--broker', broker);
+    expect(altered).toMatchObject({ code: 1, stderr: expect.stringContaining('has been deleted') });
+    const { isNew, queue } = await engine.declare('mail');
+    expect([isNew, queue.settings]).toEqual([!isDeclaredAgain, {}]);
+  },
+);
+
 test('the first queue is refused while a node could not hold it', async () => {
   const cluster = await startCluster(2, (id) => ({ machines: id === 1 ? queueMachines() : {}, topics: [] }));
   serveClients(cluster.node(1), () => openQueues(cluster.node(1))).openOnDemand();

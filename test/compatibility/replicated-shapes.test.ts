@@ -18,6 +18,7 @@ const ADDED: Record<string, keyof typeof FEATURES> = {
   'shard.declare().queue.settings.revision': 'queue-revisions',
   'shard.declare().revision': 'queue-revisions',
   'shard.declare(2).revision': 'queue-revisions',
+  'shard.revise': 'queue-revisions',
   'topology.guarded<1><2><><1>.settings.revision': 'queue-revisions',
   'topology.notices<2><><1>.settings.revision': 'queue-revisions',
   'shard.publish(): "duplicate"': 'queue-clients',

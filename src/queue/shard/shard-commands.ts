@@ -93,6 +93,8 @@ export interface ShardCommands {
   locate(name: string, shards: number): boolean;
   /** Replaces the queue's adjustment. Adjustments come from policies, which need feature level 5. */
   adjust(queue: number, adjustment: QueueAdjustment | undefined): undefined | ShardErrorCode;
+  /** Like a `declare` with this revision, but only for the queue with this id. @returns false unless the revision was the higher one */
+  revise(queue: number, revision: Revision): boolean | ShardErrorCode;
   /** @param owner the queue counts as in use if another owner has adopted it */
   delete(
     queue: number,

@@ -169,6 +169,7 @@ export class ShardState implements QueueHost {
       return this.#byName.has(name);
     },
     adjust: ([, queue, adjustment]) => this.#change(queue, (state) => void this.#adjust(state, adjustment)),
+    revise: ([, queue, revision]) => this.#change(queue, (state) => this.#revise(state, revision)),
     delete: ([, queue, ifUnused, ifEmpty, owner]) =>
       this.#change(queue, (state) => {
         const isAdopted = owner !== undefined && (state.counters.adopter ?? owner) !== owner;
@@ -507,12 +508,18 @@ export class ShardState implements QueueHost {
         forgetIdsAt: Infinity,
       });
       if (adjustment !== undefined) state.adjust(adjustment);
-    } else if (isRevising(state, settings)) {
-      state.revise(revisionOf(settings));
-      this.#retarget(state);
+    } else {
+      this.#revise(state, settings);
     }
     this.#changed(this.#touch(state));
     return declaredOf(state, isNew);
+  }
+
+  #revise(state: QueueState, settings: QueueSettings): boolean {
+    if (!isRevising(state, settings)) return false;
+    state.revise(revisionOf(settings));
+    this.#retarget(state);
+    return true;
   }
 
   #adjust(state: QueueState, adjustment: QueueAdjustment | undefined): void {
