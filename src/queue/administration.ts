@@ -65,6 +65,11 @@ export interface QueueSummary extends QueueStats, Partial<Omit<QueueUsage, 'revi
   readonly topic?: string;
 }
 
+export interface DescribedQueue extends QueueSummary, Pick<Queue, 'settings'> {
+  /** Missing if a node of an earlier release has answered. */
+  readonly id?: number;
+}
+
 export interface PeekedMessage extends QueuedMessage {
   /** The body's full length; the body itself may be truncated. */
   readonly bodyBytes: number;
@@ -74,15 +79,15 @@ export interface AdminRequests {
   node(): number;
   /** The next page of queues after the name `after`; empty at the end. */
   list(after: string): Promise<QueueSummary[]>;
-  describe(name: string): Promise<QueueSummary & Pick<Queue, 'settings'>>;
+  describe(name: string): Promise<DescribedQueue>;
   peek(name: string, count: number): Promise<PeekedMessage[]>;
   purge(name: string): Promise<number>;
   create(name: string, settings: NewQueue): Promise<boolean>;
   alter(name: string, changes: QueueChanges): Promise<QueueSettings>;
   delete(name: string, ifUnused: boolean, ifEmpty: boolean): Promise<number>;
   publish(name: string, message: NewMessage): Promise<void>;
-  /** Moves some messages from the head, at most `limit`. @returns how many */
-  redrive(name: string, to: string | null, limit: number): Promise<number>;
+  /** Moves at most `limit` messages from the head, provided that the queue still has this `id`. @returns how many */
+  redrive(name: string, to: string | null, limit: number, id?: number): Promise<number>;
 }
 
 type Stats = QueueStats & Partial<QueueUsage>;
@@ -153,14 +158,14 @@ class Administration implements AdminRequests, Requester {
     return summaries;
   }
 
-  async describe(name: string): Promise<QueueSummary & Pick<Queue, 'settings'>> {
+  async describe(name: string): Promise<DescribedQueue> {
     const queue = this.#queue(name, 'any');
     const { handle } = this.#engine.shards.of(queue);
     const [stats] = (await handle.ask(['stats', [queue.id], true])) as (Stats | undefined)[];
     if (stats === undefined) throw new VarveError('UNKNOWN_QUEUE', `queue ${JSON.stringify(name)} has been deleted`);
     const { metadata, ...settings } = this.#engine.settingsInForce(withRevision(queue, stats.revision));
     const summary = await this.#summary(queue, stats);
-    return { ...summary, settings: summary.topic === undefined ? settings : {} };
+    return { ...summary, id: queue.id, settings: summary.topic === undefined ? settings : {} };
   }
 
   async peek(name: string, count: number): Promise<PeekedMessage[]> {
@@ -209,9 +214,17 @@ class Administration implements AdminRequests, Requester {
     return publishTo(this.#engine, this.#clientsQueue(name, 'produce'), message, this.origin);
   }
 
-  redrive(name: string, to: string | null, limit: number): Promise<number> {
+  redrive(name: string, to: string | null, limit: number, id?: number): Promise<number> {
+    const source = this.#plainQueue(name);
+    if (id !== undefined && id !== source.id) {
+      const advice = 'repeat the command if it is meant for the new one';
+      throw new VarveError(
+        'UNKNOWN_QUEUE',
+        `queue ${JSON.stringify(name)} has been deleted and created again: ${advice}`,
+      );
+    }
     const targetOf = (target: string): Queue => this.#queue(target, 'produce');
-    return redriveHead(this.#engine, this.#plainQueue(name), to ?? undefined, limit, targetOf, this.origin);
+    return redriveHead(this.#engine, source, to ?? undefined, limit, targetOf, this.origin);
   }
 
   /** Changes the given settings by the next revision, and keeps the others. Null removes a setting. */

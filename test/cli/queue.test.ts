@@ -1,5 +1,6 @@
 // `varve queue` and the queue metrics, on one node.
 import { expect, test, vi } from 'vitest';
+import { QueueClient } from '../../src/cli/queue/queue-client.js';
 import { openQueues, queueMachines } from '../../src/queue/main.js';
 import { serveClients } from '../../src/queue/service/serve-clients.js';
 import { freePorts, startCluster, until } from '../cluster/harness.js';
@@ -117,6 +118,24 @@ test.for([{ isDeclaredAgain: false }, { isDeclaredAgain: true }])(
     expect([isNew, queue.settings]).toEqual([!isDeclaredAgain, {}]);
   },
 );
+
+test('redrive does not go on with a new queue of its name', async () => {
+  const cluster = await startCluster(1, { machines: queueMachines(), topics: [] });
+  const engine = await openQueues(cluster.node(1), { shards: 1 });
+  for (const name of ['mail', 'failed']) await engine.declare(name);
+  await engine.publish('failed', { body: 'old' });
+  const { change } = QueueClient.prototype;
+  vi.spyOn(QueueClient.prototype, 'change').mockImplementationOnce(async function (...args) {
+    await engine.delete('failed');
+    await engine.declare('failed');
+    await engine.publish('failed', { body: 'new' });
+    return change.apply(this, args);
+  });
+  const broker = `127.0.0.1:${cluster.peers[0].port}`;
+  const redriven = await run('queue', 'redrive', 'failed', '--to', 'mail', '--broker', broker);
+  expect(redriven).toMatchObject({ code: 1, stderr: expect.stringContaining('has been deleted') });
+  expect([await engine.stats('failed'), await engine.stats('mail')]).toMatchObject([{ ready: 1 }, { ready: 0 }]);
+});
 
 test('the first queue is refused while a node could not hold it', async () => {
   const cluster = await startCluster(2, (id) => ({ machines: id === 1 ? queueMachines() : {}, topics: [] }));

@@ -133,7 +133,7 @@ async function list(flags: BrokerFlags): Promise<void> {
 }
 
 async function describe(name: string, flags: BrokerFlags): Promise<void> {
-  const queue = await withQueues(flags, (client) => client.read('describe', name));
+  const { id, ...queue } = await withQueues(flags, (client) => client.read('describe', name));
   print(flags.json === true ? queueJson(queue) : renderQueue(queue));
 }
 
@@ -207,10 +207,12 @@ async function redrive(
   const report = (): void =>
     print(flags.json === true ? { queue, moved } : `moved ${plural(moved, 'message')} from ${quoted(queue)}`);
   await withQueues(flags, async (client) => {
+    // Every round names the queue's id, so that none goes on with a new queue of that name.
+    const { id, ready } = await client.read('describe', queue);
     // Move at most the messages that are ready now: any that fail again return to the tail, which could loop forever.
-    const limit = Math.min(flags.limit ?? Infinity, (await client.read('describe', queue)).ready);
+    const limit = Math.min(flags.limit ?? Infinity, ready);
     for (let count = 1; count > 0 && moved < limit; moved += count) {
-      count = await client.change('redrive', queue, flags.to ?? null, limit - moved);
+      count = await client.change('redrive', queue, flags.to ?? null, limit - moved, id);
     }
   }).catch((error: unknown) => {
     if (moved > 0) report();
