@@ -119,6 +119,32 @@ test('a revoked worker is told so, and its job returns, also if the response wit
   expect(await engine.peek('mail', 1)).toMatchObject([{ failures: 0 }]);
 });
 
+test.for(['drain', 'cancel'])(
+  'a revoked worker that stops with %s returns the jobs that no handler has got, and keeps the others',
+  async (call) => {
+    const { engine, linkOf, node } = await start({ worker: ['consume mail', 'consume other'] });
+    const link = linkOf('worker');
+    const first = await link.call(['open', SESSION, 30_000, 'mail']);
+    for (const [consumer, name] of ['mail', 'other'].entries()) {
+      const { queue } = await engine.declare(name);
+      for (const body of ['running', 'waiting']) await engine.publish(name, { body });
+      await link.call(['consume', SESSION, consumer, queue.id, 2]);
+    }
+    const { deliveries, after } = await link.call(['poll', SESSION, first, 1000]);
+    expect(deliveries).toHaveLength(4);
+
+    const admin = new Admin({ node });
+    onTestFinished(() => admin.close());
+    const rule = { who: 'CN:worker', may: 'consume', on: 'queue', name: 'mail', isPrefix: false, isDeny: true };
+    await admin.changeAccess([{ type: 'add-rule', rule }]);
+    await eventually(async () => expect((await link.call(['poll', SESSION, after, 0])).ended).toEqual([[0, 'denied']]));
+    await link.call([call, SESSION, 0, deliveries[0][0]]);
+    expect(await engine.peek('mail', 9)).toMatchObject([{ message: { body: Buffer.from('waiting') }, failures: 0 }]);
+    expect(await engine.stats('mail')).toMatchObject({ unacknowledged: 1 });
+    expect(await engine.stats('other')).toMatchObject({ ready: 0, unacknowledged: 2 });
+  },
+);
+
 test('a client without a right cannot take the room of workers', async () => {
   const { engine, linkOf } = await start({});
   await engine.declare('mail');

@@ -307,7 +307,16 @@ export class ShardState implements QueueHost {
   #runForWorker(command: WorkerCommand, worker: WorkerSession, session: Session, entry: Entry): unknown {
     if (command[0] === 'cancel') worker.ended = worker.ended.filter(([consumer]) => consumer !== command[1]);
     if (command[0] === 'consume' && session.consumers.has(command[2])) return null;
+    if ((command[0] === 'cancel' || command[0] === 'yield') && !session.consumers.has(command[1]))
+      this.#recallFromRemoved(session, command[1], command[2]);
     return this.#run(command, session, entry);
+  }
+
+  /** A consumer that was denied keeps the deliveries that its client has received. If it stops, it returns those that no handler has got. */
+  #recallFromRemoved(session: Session, consumer: number, lastSeen: number): void {
+    const holds = session.holds.size === 0 ? [] : [...this.holds.values(lastSeen + 1)];
+    const unseen = holds.filter((hold) => hold.session === session.id && hold.id === consumer);
+    this.#settle([['unseen', unseen.map(({ number }) => number)]], () => true);
   }
 
   #begin({ time, version }: Entry): void {
