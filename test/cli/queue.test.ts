@@ -119,6 +119,20 @@ test.for([{ isDeclaredAgain: false }, { isDeclaredAgain: true }])(
   },
 );
 
+test('alter does not overwrite a revision that has come in between', async () => {
+  const cluster = await startCluster(1, { machines: queueMachines(), topics: [] });
+  const engine = await openQueues(cluster.node(1), { shards: 1 });
+  await engine.declare('mail');
+  vi.spyOn(engine, 'withRevision').mockImplementationOnce(async (queue) => {
+    await engine.declare('mail', { revision: 1, maxDeliveries: 9 });
+    return queue;
+  });
+  const broker = `127.0.0.1:${cluster.peers[0].port}`;
+  const altered = await run('queue', 'alter', 'mail', '--max-deliveries', '1', '--broker', broker);
+  expect(altered).toMatchObject({ code: 1, stderr: expect.stringContaining('changed by another client') });
+  expect((await engine.declare('mail')).queue.settings).toMatchObject({ revision: 1, maxDeliveries: 9 });
+});
+
 test('redrive does not go on with a new queue of its name', async () => {
   const cluster = await startCluster(1, { machines: queueMachines(), topics: [] });
   const engine = await openQueues(cluster.node(1), { shards: 1 });

@@ -132,6 +132,12 @@ test.for(['drain', 'cancel'])(
     }
     const { deliveries, after } = await link.call(['poll', SESSION, first, 1000]);
     expect(deliveries).toHaveLength(4);
+    // The consumer of another session has the same number.
+    const neighbour = [0, 'b'.repeat(24)];
+    await link.call(['open', neighbour, 30_000, 'other']);
+    await link.call(['consume', neighbour, 0, (await engine.declare('other')).queue.id, 1]);
+    await engine.publish('other', { body: 'running' });
+    const [[neighbours]] = (await link.call(['poll', neighbour, after, 10_000])).deliveries;
 
     const admin = new Admin({ node });
     onTestFinished(() => admin.close());
@@ -140,8 +146,9 @@ test.for(['drain', 'cancel'])(
     await eventually(async () => expect((await link.call(['poll', SESSION, after, 0])).ended).toEqual([[0, 'denied']]));
     await link.call([call, SESSION, 0, deliveries[0][0]]);
     expect(await engine.peek('mail', 9)).toMatchObject([{ message: { body: Buffer.from('waiting') }, failures: 0 }]);
-    expect(await engine.stats('mail')).toMatchObject({ unacknowledged: 1 });
-    expect(await engine.stats('other')).toMatchObject({ ready: 0, unacknowledged: 2 });
+    // A settlement answers with the positions of the deliveries that the session no longer holds.
+    expect(await link.call(['settle', SESSION, [['ack', deliveries.map(([number]) => number)]]])).toEqual([1]);
+    expect(await link.call(['settle', neighbour, [['ack', [neighbours]]]])).toEqual([]);
   },
 );
 
