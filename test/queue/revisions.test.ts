@@ -1,6 +1,7 @@
 /** A revision of a queue's time-out and retries, while jobs run and through restarts. */
 import { expect, test } from 'vitest';
 import { queueMachines } from '../../src/queue/main.js';
+import { SimulatedCluster } from '../cluster/simulated-cluster.js';
 import { simulate } from './simulate.js';
 
 test.each([
@@ -69,3 +70,33 @@ test('before feature level 12, revisions, reports of duplicates and clients are 
     },
     { featureLevel: 11 },
   ));
+
+test.each([
+  { second: 12, code: 'TIMEOUT', advice: 'node 3 has not been heard from: start it' },
+  { second: 11, code: 'UNSUPPORTED_VERSION', advice: 'finish the upgrade' },
+])(
+  'a client waits for a node of unknown level, unless another is older (level $second)',
+  ({ second, code, advice }) => {
+    const cluster = new SimulatedCluster(1, { queueShards: 1, topics: [] });
+    function start(id: number, level: number) {
+      cluster.sim(id).featureLevel = level;
+      cluster.sim(id).start();
+    }
+    async function scenario() {
+      for (const id of [1, 2, 3]) start(id, 11);
+      await cluster.until(() => [1, 2, 3].every((id) => cluster.engine(id)));
+      for (const node of cluster.nodes) node.kill();
+      start(1, 12);
+      start(2, second);
+      await cluster.sleep(20_000);
+      const refusal = { code, message: expect.stringContaining(advice) };
+      await expect(cluster.queueClient({ requestTimeoutMs: 20_000 })).rejects.toMatchObject(refusal);
+
+      if (code !== 'TIMEOUT') return;
+      start(3, 12);
+      const { queues } = await cluster.queueClient();
+      expect(await queues.declare('jobs')).toMatchObject({ isNew: true });
+    }
+    return cluster.play(scenario());
+  },
+);

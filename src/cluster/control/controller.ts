@@ -112,6 +112,17 @@ export class Controller {
       .map(({ id }) => id);
   }
 
+  /**
+   * The nodes that this process has never heard from, if only they may lack the feature. Empty if all nodes have announced it.
+   * @returns undefined if a node is known to lack it
+   */
+  nodesAwaitedFor(feature: Feature): NodeId[] | undefined {
+    if (supports(this.commonLevel, feature)) return [];
+    const { self, links } = this.#parts;
+    const nodes = this.nodesWithout(feature);
+    return nodes.every((id) => id !== self && links.get(id)!.peer === undefined) ? nodes : undefined;
+  }
+
   /** The highest feature level that has begun, or that every node has announced, including those that are down. */
   get commonLevel(): number {
     const { hold, links } = this.#parts;

@@ -10,7 +10,7 @@ import type { ControllerCommand } from '../../controller/commands.js';
 import { type Environment, sleep } from '../../system/environment.js';
 import { VarveError } from '../../errors/errors.js';
 import { checkInteger, checkOptionNames } from '../../errors/arguments.js';
-import { FEATURES, supports } from '../../conventions/features.js';
+import { FEATURES, type Feature, supports } from '../../conventions/features.js';
 import type { Member } from '../../raft/types.js';
 import { retry } from '../../concurrency/retry.js';
 import { type AssignReplicasReplyHeader, FrameType } from '../../rpc/protocol.js';
@@ -238,6 +238,11 @@ export class Cluster {
    */
   get commonLevel(): number {
     return this.#plane.controller.commonLevel;
+  }
+
+  /** The nodes of unknown release that keep a feature from beginning; undefined if a node is known to lack it. @internal */
+  nodesAwaitedFor(feature: Feature): number[] | undefined {
+    return this.#plane.controller.nodesAwaitedFor(feature);
   }
 
   /** Kept for programs written against 0.5.0. Ask `begunLevel` instead. @internal */

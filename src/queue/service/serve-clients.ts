@@ -116,15 +116,17 @@ class ClientService {
     }
   }
 
-  /** In a new cluster, the level begins a moment after the nodes have announced it. */
+  /** In a new cluster, the level begins a moment after the last node has announced it. The client retries until then. */
   async #requireLevel(): Promise<void> {
     const { cluster } = this.#node;
     await cluster.sync({ timeoutMs: WAIT_MS });
     if (supports(cluster.view.featureLevel, 'queue-clients')) return;
     const needs = `queue clients need feature level ${FEATURES['queue-clients']}, and the cluster is at ${cluster.view.featureLevel}`;
-    const isComing =
-      supports(cluster.commonLevel, 'queue-clients') || cluster.view.featureLevel < FEATURES['state-machines'];
-    throw new VarveError(isComing ? 'NOT_LEADER' : 'UNSUPPORTED_VERSION', `${needs}: finish the upgrade of all nodes`);
+    const awaited = cluster.nodesAwaitedFor('queue-clients');
+    if (awaited === undefined) throw new VarveError('UNSUPPORTED_VERSION', `${needs}: finish the upgrade of all nodes`);
+    const [missing] = awaited;
+    const why = missing === undefined ? 'it is about to rise' : `node ${missing} has not been heard from: start it`;
+    throw new VarveError('NOT_LEADER', `${needs}; ${why}`);
   }
 
   /** Opens the engine for a request. @param requireCreator throws unless the request may create the cluster's first shards */
