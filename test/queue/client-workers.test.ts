@@ -40,6 +40,25 @@ test('a running job outlasts the kill, the freeze and the restart of its leader,
     expect(await second.queues.stats('jobs')).toMatchObject({ ready: 0, unacknowledged: 0, consumers: 2 });
   }));
 
+test.each([1, 2, 3])('a client goes on through the others while node %i runs with a failed disk', (id) =>
+  simulate(3, async (cluster) => {
+    const { queues, runs, events } = await holdingWorker(cluster);
+    await queues.publish('jobs', { body: 'running' });
+    await cluster.until(() => runs.length === 1);
+    const [counter, publisher, purger] = await Promise.all([1, 2, 3].map(() => cluster.queueClient()));
+
+    cluster.sim(id).faults = ({ operation }) => (operation === 'sync' ? 'EIO' : undefined);
+    const published = queues.publish('jobs', { body: 'during' });
+    await cluster.until(() => cluster.events.some(({ event }) => event === 'disk-failed'));
+    await Promise.all([published, counter.queues.stats('jobs'), publisher.queues.publish('jobs', { body: 'after' })]);
+    await cluster.sleep(40_000);
+    expect([runs.length, runs[0].job.signal.aborted]).toEqual([1, false]);
+    expect(await purger.queues.purge('jobs')).toBe(2);
+    expect(await runs[0].job.ack()).toBe(true);
+    expect(events).toEqual([]);
+  }),
+);
+
 test('a process that is blocked for less than its lease keeps its job, and new jobs go to others meanwhile', () =>
   simulate(1, async (cluster) => {
     const blocked = await holdingWorker(cluster, {}, 5);

@@ -8,8 +8,8 @@ import { FEATURES, supports } from '../../conventions/features.js';
 import { pack } from '../../machine/values.js';
 import { retry, VarveError } from '../../main.js';
 import { FrameType } from '../../rpc/protocol.js';
-import { CLIENT_CHANNEL, type ClientCalls } from '../contract/client-calls.js';
-import { isRecoverable, Lifetime } from '../contract/waiting.js';
+import { CLIENT_CHANNEL, type ClientCalls, type QueueTarget } from '../contract/client-calls.js';
+import { isRecoverableElsewhere, Lifetime } from '../contract/waiting.js';
 
 /** How long one node may take to answer, before the call goes to another. A frozen node keeps its connections open. */
 const ATTEMPT_MS = 5000;
@@ -67,7 +67,10 @@ export class QueueLink {
   }
 
   /** Makes a call that can undo something. It is sent once, to a node that has just answered, and ends if this client gives it up. */
-  async change<N extends Name>(call: Call<N>): Promise<Answer<N>> {
+  async change<N extends 'purge' | 'delete' | 'redrive'>(call: Call<N>): Promise<Answer<N>> {
+    // A node that is cut off or has a failed disk still gives a route, but cannot find a queue. This call therefore leaves such a node.
+    const [queue] = call[1] as QueueTarget;
+    await this.call<'find'>(['find', queue]);
     const [node] = await this.call<'route'>(['route']);
     const link = await this.#cluster.linkToAnswering(node);
     const header = [CLIENT_CHANNEL, 0, call];
@@ -134,5 +137,5 @@ export class QueueLink {
 
 /** A full disk does not pass soon, and an ended session never does. */
 function isRetried(error: unknown): boolean {
-  return isRecoverable(error) && error.code !== 'DISK_FULL' && error.code !== 'SESSION_EXPIRED';
+  return isRecoverableElsewhere(error) && error.code !== 'DISK_FULL' && error.code !== 'SESSION_EXPIRED';
 }

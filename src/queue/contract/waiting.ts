@@ -89,6 +89,11 @@ export class Lifetime {
 /** Error codes worth a retry. An offset goes out of range when its message is settled or copied forward. */
 const RECOVERABLE: ReadonlySet<string> = new Set(['OFFSET_OUT_OF_RANGE', 'NOT_ENOUGH_NODES', 'UNKNOWN_TOPIC']);
 
+/** Whether a client's call may succeed later or through another node. A node with a failed disk leaves replication, and the others go on. */
+export function isRecoverableElsewhere(error: unknown): error is VarveError {
+  return (error instanceof VarveError && error.code === 'DISK_FAILED') || isRecoverable(error);
+}
+
 /** Whether elections, lost nodes or a full disk explain the error. */
 export function isRecoverable(error: unknown): error is VarveError {
   return isTransient(error) || (error instanceof VarveError && RECOVERABLE.has(error.code));

@@ -14,7 +14,7 @@ import {
 } from '../contract/client-calls.js';
 import { decodeMessage, encodeMessage, MAX_DEAD_LETTER_HEAD_BYTES } from '../contract/message-format.js';
 import type { Declaration, Message, Queue, QueueSettings, QueueStats } from '../contract/types.js';
-import { isRecoverable } from '../contract/waiting.js';
+import { isRecoverableElsewhere } from '../contract/waiting.js';
 import { addDeclarer, declarerFor, rightsToForward, withDeclarer } from '../declarers.js';
 import type { Engine } from '../engine.js';
 import { unknownQueue } from '../node-jobs.js';
@@ -146,7 +146,7 @@ export class QueueService implements Served<Omit<QueueCalls, 'route' | 'start'>>
       return result ?? isStored;
     } catch (error) {
       const refusal = error instanceof VarveError ? ([error.code, error.message] as const) : undefined;
-      if (refusal === undefined || isRecoverable(error)) throw error;
+      if (refusal === undefined || isRecoverableElsewhere(error)) throw error;
       return refusal;
     }
   }
