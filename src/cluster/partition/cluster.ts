@@ -245,6 +245,11 @@ export class Cluster {
     return this.#plane.controller.nodesAwaitedFor(feature);
   }
 
+  /** Whether this node has left replication until its restart, because its disk has failed. @internal */
+  get hasDiskFailed(): boolean {
+    return this.#host.hasDiskFailed();
+  }
+
   /** Kept for programs written against 0.5.0. Ask `begunLevel` instead. @internal */
   get hasBegunLevel9(): boolean {
     return supports(this.begunLevel, 'growing-coordinators');

@@ -68,7 +68,7 @@ export class QueueLink {
 
   /** Makes a call that can undo something. It is sent once, to a node that has just answered, and ends if this client gives it up. */
   async change<N extends 'purge' | 'delete' | 'redrive'>(call: Call<N>): Promise<Answer<N>> {
-    // A node that is cut off or has a failed disk still gives a route, but cannot find a queue. This call therefore leaves such a node.
+    // A node that is cut off still gives a route, but cannot find a queue once its lease has ended. This call therefore leaves it.
     const [queue] = call[1] as QueueTarget;
     await this.call<'find'>(['find', queue]);
     const [node] = await this.call<'route'>(['route']);

@@ -79,7 +79,7 @@ class ClientService {
   async #answer(request: unknown, caller: QueueCaller): Promise<unknown> {
     const node = this.#node;
     const [name, ...given] = Array.isArray(request) ? request : [];
-    if (!node.access.isCurrent) throw new VarveError('NOT_LEADER', 'this node has not caught up with the ACLs');
+    this.#requireServing();
     if (!supports(node.cluster.view.featureLevel, 'queue-clients')) await this.#requireLevel();
     if (name === 'route') return [node.options.nodeId, this.engine?.shards.all[given[0]]?.handle.leader ?? 0];
     if (name === 'start') {
@@ -113,6 +113,19 @@ class ClientService {
       if (error instanceof VarveError && ['SESSION_EXPIRED', 'UNKNOWN_QUEUE'].includes(error.code))
         await service.leaderOf(given[0] as SessionName).query(() => {});
       throw error;
+    }
+  }
+
+  /** The client asks another node after either refusal. If all nodes refuse, its time-out quotes the last message. */
+  #requireServing(): void {
+    const { access, cluster, options } = this.#node;
+    if (cluster.hasDiskFailed) {
+      const advice = 'repair or replace the disk, and restart the node';
+      throw new VarveError('DISK_FAILED', `the disk of node ${options.nodeId} has failed: ${advice}`);
+    }
+    if (!access.isCurrent) {
+      const needs = 'which needs a majority of its nodes, and all of them at its first start';
+      throw new VarveError('NOT_LEADER', `node ${options.nodeId} has not caught up with the cluster, ${needs}`);
     }
   }
 
