@@ -80,7 +80,7 @@ async function simulation(path: string, nodes: number): Promise<PoweredDisks> {
 
 /** Loop devices where they work, unless the simulation is requested. */
 export async function findPowerSupply(simulate: boolean, folder: string, cleanup: Cleanup): Promise<PowerSupply> {
-  const reason = simulate ? 'as requested' : await whyNoLoopDevices(folder, cleanup);
+  const reason = simulate ? 'as the preset or a flag asks' : await whyNoLoopDevices(folder, cleanup);
   return reason === undefined
     ? { isSimulated: false, name: 'ext4 on loop devices, shut down by ioctl', prepare: loopDevices }
     : { isSimulated: true, name: `simulated from the store's recorded writes (${reason})`, prepare: simulation };

@@ -48,11 +48,11 @@ export function describeState(recording: Recording, { cutMs, losses }: CrashStat
   const { disks } = recording;
   const nameOf = ({ text, disk }: Change): string => `the ${text}${disks.length > 1 ? ` on node ${disk.node}` : ''}`;
   const last = lastChangeOf(recording, cutMs);
-  const cut = `cut      ${last ? `after ${nameOf(last)}` : 'before any write'}`;
+  const cut = `cut      ${last ? `after ${nameOf(last)}` : 'before the first write to a file'}`;
   if (losses.length === 0) {
     const lost = disks.some(({ mapped }) => mapped.size > 0)
       ? 'at most the latest stores through mmap: no sync of their file had returned since'
-      : 'no write: a kill at this moment has the same effect';
+      : 'nothing that was written to a file, so a kill at this moment has the same effect';
     return [cut, ...(last ? stackLines(last) : []), `lost     ${lost}`];
   }
   const more = losses.length > LOSSES_MAX ? [`and ${losses.length - LOSSES_MAX} more`] : [];

@@ -159,7 +159,7 @@ export class Trials {
       this.concessions.note('mapped-files', 'some crash states at which the content of a mapped file is unknown');
       return 'unseen';
     }
-    this.#onProgress(`image ${++this.count}, ${fault}`);
+    this.#onProgress(`checking crash state ${++this.count}, ${fault}`);
     const first = await this.#subject.check(sceneOf(trial));
     if (first === undefined) return 'passed';
     if (first.kind !== 'crash') return this.#judge(trial, first, []);
