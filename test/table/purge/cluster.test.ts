@@ -52,6 +52,21 @@ test('no node has a deleted key or value afterwards, while reads, writes and a w
     await expectPurged();
   }));
 
+test('a watch that is half a second behind still gets the changes from before the purge', () =>
+  simulate(async ({ cluster, table, open }) => {
+    const watch = open().watch({ prefix: 'n' });
+    const first = watch.next();
+    await cluster.sleep(1000);
+    await table.put('n', 'first');
+    await first;
+    const values = ['a', 'b', 'c', 'd'];
+    for (const value of values) await table.put('n', value);
+    const purged = table.purge();
+    await cluster.sleep(500);
+    for (const value of values) expect((await watch.next()).value.changes).toEqual([put('n', value)]);
+    await purged;
+  }));
+
 test("a session's last answer and an open snapshot keep nothing, and only the snapshot fails", () =>
   simulate(async ({ table, open, expectPurged }) => {
     const [other, third] = [open(), open()];
