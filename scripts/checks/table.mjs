@@ -833,6 +833,8 @@ const REAL_PROCESSES = tier(
       run: 'node test/clients/rocketmq/e2e.mjs',
       inputs: null,
       needs: ['java', 'unshare', 'ip'],
+      // Two of its tests send while their consumers still rebalance, and allow no duplicate. On a busy machine they lose that race.
+      isAlone: true,
     },
     {
       name: 'programs:full',
