@@ -167,7 +167,7 @@ export const storeMutants = [
       // All that was captured`,
       ],
     ],
-    killer: images('journal', 150),
+    killer: { files: ['test/store/simulated/durable-answers.test.ts'], test: 'never reached the disk' },
   },
   {
     name: 'tail-not-rewritten',

@@ -83,3 +83,28 @@ test.each([0, 1, 2, 3, 4, 5, 6])(
     expect(views[0]?.toString()).toContain('of epoch 2');
   },
 );
+
+test('records survive a power cut after the journal has gone on beside a checkpoint that never reached the disk', async () => {
+  const scheduler = new PromptScheduler();
+  const disk = new TwinDisk(new TwinFileSystem(), { scheduler });
+  const store = await Store.open({ disk, path: '/twin', bootId: 'first boot' }, OPTIONS);
+  const log = await store.openLog('events', 0, {});
+  async function fillJournalFiles(): Promise<void> {
+    for (let i = 0; i < 100; i++) await log.append([{ value: Buffer.alloc(10_000, i) }]);
+  }
+
+  const complete = scheduler.complete.bind(scheduler);
+  const stalled = new Promise((resolve) => {
+    scheduler.complete = (call, task) => (call.path.includes('checkpoint') ? resolve(call) : complete(call, task));
+  });
+  await fillJournalFiles();
+  store.checkpoint().catch(() => {});
+  await stalled;
+  await fillJournalFiles();
+
+  const fileSystem = disk.crash({ kind: 'power', choose: () => 0 });
+  const left = new TwinDisk(fileSystem, { scheduler: new PromptScheduler() });
+  const reopened = await Store.open({ disk: left, path: '/twin', bootId: 'second boot' }, OPTIONS);
+  expect((await reopened.openLog('events', 0, {})).end).toBe(200);
+  await reopened.close();
+});
