@@ -1,5 +1,6 @@
 /** A queue client leaves a node that runs but cannot serve it. If no node can, its error says why. */
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
+import { VarveError } from '../../src/main.js';
 import { SimulatedCluster } from '../cluster/simulated-cluster.js';
 import { simulate } from './simulate.js';
 
@@ -29,6 +30,7 @@ test.each(NODES)('a purge succeeds while node %i is cut off from the other nodes
     await queues.declare('jobs');
     await queues.publish('jobs', { body: 'old' });
 
+    cluster.isolate(id);
     for (const other of NODES.filter((other) => other !== id)) cluster.disconnect(id, other);
     await cluster.sleep(10_000);
     expect(await queues.purge('jobs')).toBe(1);
@@ -46,6 +48,23 @@ test.each(NODES)('each message of a batch is stored once, in order, if the disk 
     expect(stored.map(({ message }) => `${message.body}`)).toEqual(bodies);
   }),
 );
+
+test('a batch is sent again if its node stores the first half, and fails the rest with DISK_FAILED', () =>
+  simulate(1, async (cluster) => {
+    const { queues } = await cluster.queueClient();
+    await queues.declare('jobs');
+    const bodies = Array.from({ length: 20 }, (_, i) => `job ${i}`);
+    const engine = cluster.engine(1);
+    const store = engine.publish.bind(engine);
+    using publish = vi.spyOn(engine, 'publish');
+    for (let i = 0; i < 10; i++) publish.mockImplementationOnce(store);
+    for (let i = 0; i < 10; i++) publish.mockRejectedValueOnce(new VarveError('DISK_FAILED', 'fsync failed'));
+
+    await Promise.all(bodies.map((body) => queues.publish('jobs', { body })));
+    expect(publish).toHaveBeenCalledTimes(40);
+    const stored = await queues.peek('jobs', 100);
+    expect(stored.map(({ message }) => `${message.body}`)).toEqual(bodies);
+  }));
 
 test('the errors of a client name the failed disk of its only node', () =>
   simulate(1, async (cluster) => {
