@@ -9,6 +9,7 @@ import { ACTIVEMQ_CLIENT } from '../../bench/peers/activemq.js';
 import { install } from '../../bench/peers/install.js';
 import { ROCKETMQ_CLIENT } from '../../bench/peers/rocketmq.js';
 import { freePorts } from '../../harness/free-ports.js';
+import { startVarve, stop, workIn } from '../cli/varve.js';
 import { documentedOutput } from '../example-project.js';
 import { onRequest } from '../requirements.js';
 import { temporaryDirectory } from '../temporary-directory.js';
@@ -59,3 +60,27 @@ test.each([
     return expectDocumentedOutput(page, port, 'java', 'Hello.java', "java -cp 'libs/*' Hello.java", { libs });
   },
 );
+
+test.each([
+  ['the node of configuration.md', 'configuration', '--kafka-listen'],
+  ['the cluster of kafka.md', 'kafka', '--kafka'],
+])('%s serves the program of kafka.md, and keeps its record through a restart', async (_, page, flag) => {
+  const [port, , , nodePort] = await freePorts(4, { consecutive: true });
+  const documented = blocksOf(`docs/reference/${page}.md`, 'sh')
+    .flatMap(commandsOf)
+    .find((words) => words.includes(flag))!
+    .map((word) => word.replace(':9092', `:${port}`).replace(':9101', `:${nodePort}`));
+  const command = page === 'kafka' ? [...documented, `${port}`, '--port', '0', '--no-http'] : documented;
+  const code = blocksOf('docs/reference/kafka.md', 'js')[0].replace(':9092', `:${port}`);
+  workIn(temporaryDirectory());
+  symlinkSync(pathOf('node_modules'), 'node_modules');
+
+  // The second program sends another value as a new group, so only the first one's record gives the documented output.
+  for (const program of [code, code.replace("'tea'", "'coffee'").replace("'billing'", "'audit'")]) {
+    const { child } = await startVarve(...command);
+    writeFileSync('hello.mjs', program);
+    const { stdout } = await promisify(execFile)(process.execPath, ['hello.mjs']);
+    expect(stdout).toBe(documentedOutput(code));
+    expect(await stop(child, 'SIGINT')).toBe(0);
+  }
+});

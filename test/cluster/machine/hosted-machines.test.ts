@@ -88,6 +88,18 @@ test('a channel carries requests in order to any node that serves it', async () 
   await expect(request(1, 'a')).rejects.toMatchObject(code('CONNECTION_LOST'));
 });
 
+test("each replica has the leader's state once it has applied the leader's next offset", async () => {
+  await start(3);
+  await createTopic('compared');
+  for (const item of ['a', 'b', 'c']) await submit(1, 'compared', item);
+  const { next } = handleOn(handleOn(1, 'compared').leader, 'compared').local!;
+  for (const id of [1, 2, 3]) {
+    const replica = handleOn(id, 'compared').local!;
+    await replica.applied(next);
+    expect(replica.machine.items).toEqual(['a', 'b', 'c']);
+  }
+});
+
 test('every node can submit and query, with or without a replica; the state follows a move away and back', async () => {
   await start(3);
   await createTopic('moving', { replicas: 1 });
