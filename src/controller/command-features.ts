@@ -7,7 +7,7 @@ import type { ControllerCommand } from './commands.js';
  * The feature levels that the controller enables by itself, once every node supports them. Lower ones are enabled when a command first
  * needs them.
  */
-const AUTOMATIC_LEVELS = [5, 6, 7, 8, 9, 10, 11, 12] as const;
+const AUTOMATIC_LEVELS = [5, 6, 7, 8, 9, 10, 11, 12, 13] as const;
 type AutomaticLevel = (typeof AUTOMATIC_LEVELS)[number];
 
 /** A command that enables a feature level and those below it. That of level 7 also gives the cluster its identity. */

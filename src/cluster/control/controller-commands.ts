@@ -100,6 +100,7 @@ const FIELDS: Readonly<Record<Type, Readonly<Record<string, Check>>>> = {
   'begin-level-10': {},
   'begin-level-11': {},
   'begin-level-12': {},
+  'begin-level-13': {},
   'record-store': { storeId: id },
   'claim-store': { node, claim: id, stored: (value) => must(Array.isArray(value)) },
   'change-access': { changes: checkStoredChanges },
