@@ -14,6 +14,7 @@ import { readCluster, startCluster, writeCluster } from './cluster-data.mjs';
 import { openEmbedded, readEmbedded, writeEmbedded } from './embedded-data.mjs';
 import { interruptRecovery, startHealing } from './recovery-data.mjs';
 import { buildRelease, FIXTURES, loadPackage, RELEASE, ROOT } from './release.mjs';
+import { replicatedShapes } from './replicated-shapes.mjs';
 import { describeSurface, describeTypes } from './surface.mjs';
 import { openTables, readTables, writeTables } from './table-data.mjs';
 import { readTiered, startTiered, writeTiered } from './tiered-data.mjs';
@@ -29,6 +30,7 @@ const NAMES = [
   'recovery-fenced-killed',
   'recovery-refilling-killed',
   'surface',
+  'replicated-shapes',
 ];
 const release = buildRelease();
 const { freePorts } = loadPackage(ROOT, './dist/harness/free-ports.js');
@@ -60,6 +62,10 @@ async function generate(name, folder) {
     const { SETTINGS } = loadPackage(release, './dist/src/cli/settings.js');
     const facts = { ...(await describeSurface(release, SETTINGS, folder)), type: describeTypes(release, folder)[0] };
     writeFileSync(join(FIXTURES, RELEASE, 'surface.txt.gz'), gzipSync(Object.values(facts).flat().join('\n')));
+    return;
+  }
+  if (name === 'replicated-shapes') {
+    writeFileSync(join(FIXTURES, RELEASE, `${name}.txt.gz`), gzipSync(replicatedShapes(release, folder).join('\n')));
     return;
   }
   const args = [fileURLToPath(import.meta.url), '--child', name, folder];

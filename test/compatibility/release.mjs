@@ -6,11 +6,21 @@ import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { gunzipSync } from 'node:zlib';
 
-export const RELEASE = 'af88ea51';
+export const RELEASE = '0377c0e6';
 /** 0.5.0, the last release that crowded partitions onto one host. */
 export const CROWDING_RELEASE = 'bd36b829';
 /** The releases whose names, embedded stores and clusters are among the fixtures. */
-export const RELEASES = ['606fd5a', 'adf4a5a2', 'bd50aefe', 'cf3264a6', 'ff6b3ee6', 'bd36b829', 'fcf866be', RELEASE];
+export const RELEASES = [
+  '606fd5a',
+  'adf4a5a2',
+  'bd50aefe',
+  'cf3264a6',
+  'ff6b3ee6',
+  'bd36b829',
+  'fcf866be',
+  'af88ea51',
+  RELEASE,
+];
 export const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 export const FIXTURES = join(ROOT, 'test/compatibility/fixtures');
 

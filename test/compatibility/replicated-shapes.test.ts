@@ -1,5 +1,5 @@
 // An older replica ignores a field that it does not know, and so comes to another state. So every field that a replicated command or
-// setting has gained since 0.7.0 names the feature that guards it. The build in dist/ is tested.
+// setting has gained since 0.8.0 names the feature that guards it. The build in dist/ is tested.
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
@@ -10,23 +10,10 @@ import { sharedDirectory } from '../temporary-directory.js';
 import { FIXTURES, ROOT } from './release.mjs';
 import { replicatedShapes } from './replicated-shapes.mjs';
 
-const RELEASED = { commit: 'af88ea51', level: 11 };
+const RELEASED = { commit: '0377c0e6', level: 12 };
 
 /** The beginnings of the facts that were added since, each with the feature that the code asks for before it writes them. */
-const ADDED: Record<string, keyof typeof FEATURES> = {
-  'queue.revision': 'queue-revisions',
-  'shard.declare().queue.settings.revision': 'queue-revisions',
-  'shard.declare().revision': 'queue-revisions',
-  'shard.declare(2).revision': 'queue-revisions',
-  'shard.revise': 'queue-revisions',
-  'topology.guarded<1><2><><1>.settings.revision': 'queue-revisions',
-  'topology.notices<2><><1>.settings.revision': 'queue-revisions',
-  'shard.publish(): "duplicate"': 'queue-clients',
-  'shard.publish(4)': 'queue-clients',
-  'shard.worker': 'queue-clients',
-  'table.forget': 'table-purges',
-  'tableCalls.append<6>': 'ordered-streams',
-};
+const ADDED: Record<string, keyof typeof FEATURES> = {};
 
 const scratch = sharedDirectory();
 
@@ -37,10 +24,7 @@ test('no replicated command or setting has gained a field without a feature', ()
   const current = replicatedShapes(ROOT, scratch);
   expect(current).toContain('controller.delete-topic.topicId: string');
 
-  // A `LogTime` is a plain number in the log: its mark exists only for the compiler.
-  const added = current
-    .map((fact) => fact.replace(/\.clock: "log"$/, ': number'))
-    .filter((fact) => !released.has(fact));
+  const added = current.filter((fact) => !released.has(fact));
   const advice =
     'Write these only if supports(level, feature), and name that feature in ADDED: see "Adding" in CONTRIBUTING.md';
   const beginnings = Object.keys(ADDED);

@@ -16,7 +16,7 @@ import { CODECS, largeRecord } from './workload.mjs';
 import { onRequest } from '../requirements.js';
 
 const IDS = [1, 2, 3];
-const RELEASE_FEATURE_LEVEL = 11;
+const RELEASE_FEATURE_LEVEL = 12;
 const LOADED = [
   { topic: 'sync', partition: 0 },
   { topic: 'sync', partition: 1 },

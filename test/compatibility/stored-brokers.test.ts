@@ -62,7 +62,8 @@ test.each([
   ['bd36b829', 'killed', 9, FEATURE_LEVEL],
   ['fcf866be', 'killed', 10, FEATURE_LEVEL],
   ['af88ea51', 'killed', 11, FEATURE_LEVEL],
-  ...sized([], ['bd50aefe', 'cf3264a6', 'ff6b3ee6', 'bd36b829', 'fcf866be', 'af88ea51']).map((release) => [
+  ['0377c0e6', 'killed', 12, FEATURE_LEVEL],
+  ...sized([], ['bd50aefe', 'cf3264a6', 'ff6b3ee6', 'bd36b829', 'fcf866be', 'af88ea51', '0377c0e6']).map((release) => [
     release,
     'clean',
     FEATURE_LEVEL,

@@ -56,6 +56,7 @@ test.each([
   ['refilling', 'the partner returns to an attempt of 0.5.0', { release: 'bd36b829' }],
   ['refilling', 'the partner returns to an attempt of 0.6.0', { release: 'fcf866be' }],
   ['refilling', 'the partner returns to an attempt of 0.7.0', { release: 'af88ea51' }],
+  ['refilling', 'the partner returns to an attempt of 0.8.0', { release: '0377c0e6' }],
   ...sized(
     [],
     [
@@ -65,6 +66,7 @@ test.each([
       ['fenced', 'the partner returns to an attempt of 0.5.0', { release: 'bd36b829' }],
       ['fenced', 'the partner returns to an attempt of 0.6.0', { release: 'fcf866be' }],
       ['fenced', 'the partner returns to an attempt of 0.7.0', { release: 'af88ea51' }],
+      ['fenced', 'the partner returns to an attempt of 0.8.0', { release: '0377c0e6' }],
       ['refilling', 'the partner stays away from an attempt of 0.5.0', { release: 'bd36b829', absent: PARTNER }],
     ],
   ),

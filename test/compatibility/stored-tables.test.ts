@@ -10,7 +10,7 @@ import { unpackFixture } from './release.mjs';
 import { churn, openTables, readTable, readTables, TABLE, writeKeys } from './table-data.mjs';
 
 test.each(
-  ['ff6b3ee6', 'bd36b829', 'fcf866be', 'af88ea51'].flatMap((release) =>
+  ['ff6b3ee6', 'bd36b829', 'fcf866be', 'af88ea51', '0377c0e6'].flatMap((release) =>
     sized(['killed'], ['killed', 'clean']).map((how) => [release, how]),
   ),
 )('tables of %s (%s) open whole, and take writes', async (release, how) => {
