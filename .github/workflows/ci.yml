@@ -38,7 +38,7 @@ jobs:
       fail-fast: false
       matrix:
         os: [ubuntu-24.04, ubuntu-24.04-arm]
-        node: [20, latest]
+        node: [20, 22, 24, latest]
     runs-on: ${{ matrix.os }}
     timeout-minutes: 30
     steps:

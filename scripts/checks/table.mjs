@@ -65,6 +65,28 @@ function shortTorture(name, about, flags, { env = '', cutsPower = false, ...fiel
   };
 }
 
+/**
+ * A row for a Node.js other than 20, on which all other rows run. Each version has its own node:zlib, and its V8 and Node-API check
+ * different things and abort the process when a check fails.
+ */
+function onNode(version, moreFiles = '') {
+  const name = `node-linux-${process.arch}`;
+  return {
+    name: `node:${version}`,
+    about: `the codecs, the addon and the README's examples on Node.js ${version}`,
+    run: [
+      'folder=$(mktemp -d)',
+      `trap 'rm -rf "$folder"' EXIT`,
+      `npm install --silent --no-save --no-package-lock --prefix "$folder" ${name}@${version}`,
+      `PATH=$folder/node_modules/${name}/bin:$PATH`,
+      'node --version',
+      `${tests} test/record/{several-frames,scratch,vectors,malformed} test/disk/native- ${moreFiles}`.trim(),
+      `${tests} test/docs/readme -t 'program .readme-'`,
+    ].join(' && '),
+    inputs: EVERYTHING,
+  };
+}
+
 /** A row that takes another seed in each run, so that a pass says nothing about the next. */
 const NEW_SEED = { seed: newSeed(), inputs: null };
 
@@ -247,19 +269,9 @@ const CI = tier(
       about: 'the repair of a node with a corrupted segment',
       run: `ROTTEN=1 ${tests} test/cli/rotten-node -t 'of .a segment.'`,
     },
-    {
-      // V8 and Node-API check different things in each version, and abort the process when a check fails.
-      name: 'later-node',
-      about: 'the tests of the addon and the client on Node.js 26',
-      run: [
-        'folder=$(mktemp -d)',
-        `trap 'rm -rf "$folder"' EXIT`,
-        `npm install --silent --no-save --no-package-lock --prefix "$folder" node-linux-${process.arch}@26`,
-        `PATH=$folder/node_modules/node-linux-${process.arch}/bin:$PATH`,
-        'node --version',
-        `${tests} test/disk/native- test/segment/ test/client/producer/producer test/log/partition/zero-copy`,
-      ].join(' && '),
-    },
+    onNode('22'),
+    onNode('24'),
+    onNode('latest', 'test/segment/ test/client/producer/producer test/log/partition/zero-copy'),
     {
       name: 'kafka-specs',
       about: "the Kafka codecs agree with the message specs in the Java client's jar",

@@ -1,12 +1,13 @@
 /**
  * Compares two logs as `read_committed` consumers see them: offsets, timestamps, keys, values, headers, and whether each record was
- * aborted. It knows only what the two sides return, and decodes only batches whose bytes differ.
+ * aborted. It knows only what the two sides return, and compares the records only of batches whose bytes differ.
+ * A batch that cannot be decoded is a difference even if both sides have it, since Varve's readers would stop there.
  *
  * Each side compacts at its own pace. So in a compacted topic, one side may lack a marker, an aborted record, or a record whose key has
  * a later committed one. The source may also lack a tombstone, since a copy keeps those until its switch. Kafka's replicas also
  * drop tombstones at their own pace, so a new leader may have one that was never copied. That is harmless if it has nothing to delete.
  */
-import { VarveError } from '../errors/errors.js';
+import { type ErrorCode, VarveError } from '../errors/errors.js';
 import { AbortedRecords } from '../record/aborted-records.js';
 import { decodeBatch, forEachRecord } from '../record/decode.js';
 import {
@@ -25,6 +26,8 @@ import { hasValidCrc } from '../record/validate-batch.js';
 import { patiently, Stop } from './failures.js';
 import type { Fetched } from './source.js';
 import { KEYS_MAX, type LoneRecord, shortKey, UnexplainedKeys } from './unexplained-keys.js';
+
+const UNDECODABLE: readonly ErrorCode[] = ['UNSUPPORTED_CODEC', 'BATCH_TOO_LARGE', 'CORRUPT_BATCH', 'INVALID_BATCH'];
 
 /** Reads committed records from an offset, or from the log start if that has passed it. */
 export type ReadLog = (offset: number) => Promise<Fetched>;
@@ -51,6 +54,7 @@ export interface Counts {
 interface Batch {
   readonly bytes: Buffer;
   readonly base: number;
+  readonly side: string;
   readonly isAborted: boolean;
   /** The records that are still to be compared, last first; undefined until they are needed. */
   left?: Record[];
@@ -113,7 +117,7 @@ class Cursor {
         throw new Stop(`the batch at offset ${base} is corrupted on ${this.#side}`);
       if (lastOffsetAt(bytes, 0) < this.offset) continue;
       this.offset = lastOffsetAt(bytes, 0) + 1;
-      if (hasContent(bytes)) this.batches.push({ bytes, base, isAborted });
+      if (hasContent(bytes)) this.batches.push({ bytes, base, side: this.#side, isAborted });
     }
     this.batches.reverse();
     this.offset = Math.max(this.offset, start);
@@ -174,7 +178,7 @@ class Comparison {
       await cursor.fill(this.#logs.end);
       const batch = cursor.batches.pop();
       if (batch === undefined) return harmless;
-      for (const { key, value } of isVisible(batch) ? decodeBatch(batch.bytes) : []) {
+      for (const { key, value } of isVisible(batch) ? recordsOf(batch) : []) {
         const tombstone = key === null ? undefined : this.#loneTombstones.get(shortKey(key));
         if (tombstone === undefined) continue;
         if (value === null) harmless.add(tombstone);
@@ -189,23 +193,28 @@ class Comparison {
       await cursor.fill(stable);
       const batch = cursor.batches.pop();
       if (batch === undefined) return;
-      this.#seeKeys(batch);
+      if (isVisible(batch)) this.#decode(batch);
     }
   }
 
-  #seeKeys(batch: Batch): void {
-    if (!isVisible(batch) || !this.#unexplained.mayHaveAny) return;
-    forEachRecord(batch.bytes, 0, batch.bytes.length, (_offset, _timestamp, bytes, keyStart, keyLength) => {
-      if (keyLength >= 0) this.#unexplained.see(bytes.subarray(keyStart, keyStart + keyLength));
-    });
+  /** Decodes a batch whose records are not compared, and notes its committed keys. */
+  #decode(batch: Batch): void {
+    const notesKeys = isVisible(batch) && this.#unexplained.mayHaveAny;
+    try {
+      forEachRecord(batch.bytes, 0, batch.bytes.length, (_offset, _timestamp, bytes, keyStart, keyLength) => {
+        if (notesKeys && keyLength >= 0) this.#unexplained.see(bytes.subarray(keyStart, keyStart + keyLength));
+      });
+    } catch (error) {
+      throw undecodable(batch, error);
+    }
   }
 
   /** Passes two batches without comparing their records, if their bytes prove enough. */
   #skipEqual(original: Batch, copied: Batch): boolean {
     if (original.base < this.#start || original.isAborted !== copied.isAborted) return false;
     if (!isSameBatch(original.bytes, copied.bytes)) return false;
+    this.#decode(copied);
     if (isVisible(original)) this.#counts.records += recordCountAt(original.bytes, 0);
-    this.#seeKeys(original);
     original.left = [];
     copied.left = [];
     return true;
@@ -213,7 +222,7 @@ class Comparison {
 
   /** Compares records until one of the batches is used up. The sides may have batched the same records differently. */
   #compare(original: Batch | undefined, copied: Batch | undefined): void {
-    for (const each of [original, copied]) if (each) each.left ??= decodeBatch(each.bytes).reverse();
+    for (const each of [original, copied]) if (each) each.left ??= recordsOf(each).reverse();
     const [ours, theirs] = [original?.left, copied?.left];
     while (ours?.length !== 0 && theirs?.length !== 0) {
       const offset = Math.min(ours?.at(-1)?.offset ?? Infinity, theirs?.at(-1)?.offset ?? Infinity);
@@ -245,6 +254,20 @@ class Comparison {
     // Kafka's cleaner also drops tombstones and records without a key, so those need no later record.
     if (key !== null) this.#unexplained.see(key, copied?.value === null ? undefined : lone);
   }
+}
+
+function recordsOf(batch: Batch): Record[] {
+  try {
+    return decodeBatch(batch.bytes);
+  } catch (error) {
+    throw undecodable(batch, error);
+  }
+}
+
+/** Turns an error of the decoder into a difference. Any other error stays as it is. */
+function undecodable({ base, side }: Batch, error: unknown): unknown {
+  if (!(error instanceof VarveError) || !UNDECODABLE.includes(error.code)) return error;
+  return new Stop(`the batch at offset ${base} on ${side} cannot be decoded: ${error.message}`);
 }
 
 function differingField(a: Record, b: Record): keyof Record | undefined {

@@ -3,7 +3,6 @@
  * and a garbage collection of the whole heap for every 64 MiB.
  */
 import { optionalAddon } from '../disk/addon.js';
-import { type DecompressionLimits, outputBoundBytes } from './limits.js';
 
 /** Only the pages that were written take memory. */
 const SCRATCH_BYTES = 8 * 2 ** 20;
@@ -19,10 +18,10 @@ function scratch(): Buffer {
 export function decodeInAddon(
   decoder: 'decodeGzip' | 'decodeZstd',
   packed: Buffer,
-  limits: DecompressionLimits,
+  boundBytes: number,
   isBorrowed = false,
 ): Buffer | undefined {
-  const maxBytes = Math.floor(Math.min(SCRATCH_BYTES, outputBoundBytes(limits, packed.length)));
+  const maxBytes = Math.floor(Math.min(SCRATCH_BYTES, boundBytes));
   const bytes = optionalAddon()?.[decoder](packed, scratch(), maxBytes);
   if (bytes === undefined) return undefined;
   const plain = scratch().subarray(0, bytes);

@@ -6,8 +6,8 @@
  *   | 'Y' 00                        | i32 = 1 | i32 = 1    |                                           |
  *   +-------------------------------+---------+------------+-------------------------------------------+
  *
- * Some clients send one raw snappy block without the frame; that is read as well. Raw snappy data begins with the size
- * of its output, so everything is known before anything is allocated.
+ * Another stream may follow any block, and continues the output. Some clients send one raw snappy block without the frame; that is read as well.
+ * Raw snappy data begins with the size of its output, so everything is known before anything is allocated.
  */
 import { codecPackage } from './codec-packages.js';
 import { type DecompressionLimits, outputBoundBytes, outputTooLarge, undecodable } from './limits.js';
@@ -65,23 +65,37 @@ function join(blocks: readonly Buffer[]): Buffer {
   return Buffer.concat(parts);
 }
 
-/** Splits a stream into raw blocks, after checking their compressed and uncompressed sizes. */
+/** Splits the streams into raw blocks. @throws VarveError UNSUPPORTED_CODEC */
+export function splitSnappyStreams(packed: Buffer): { blocks: Buffer[]; streams: number } {
+  if (!isHeaderAt(packed, 0)) return { blocks: [packed], streams: 0 };
+  const blocks: Buffer[] = [];
+  let streams = 0;
+  let pos = 0;
+  while (pos < packed.length) {
+    const size = pos + 4 <= packed.length ? packed.readInt32BE(pos) : 0;
+    // The magic reads as a negative size, so no block is mistaken for a header.
+    if (size < 0 && isHeaderAt(packed, pos)) {
+      const compatible = packed.readInt32BE(pos + COMPATIBLE_AT);
+      if (compatible !== 1) throw undecodable('snappy', `stream version ${compatible} is not supported`);
+      streams++;
+      pos += HEADER.length;
+      continue;
+    }
+    if (size <= 0 || size > packed.length - pos - 4) throw undecodable('snappy', `the stream is truncated at ${pos}`);
+    blocks.push(packed.subarray(pos + 4, pos + 4 + size));
+    pos += 4 + size;
+  }
+  return { blocks, streams };
+}
+
+function isHeaderAt(packed: Buffer, pos: number): boolean {
+  return pos + HEADER.length <= packed.length && packed.compare(HEADER, 0, MAGIC_BYTES, pos, pos + MAGIC_BYTES) === 0;
+}
+
+/** The raw blocks, after a check of their uncompressed sizes. */
 function blocksOf(packed: Buffer, limits: DecompressionLimits): Buffer[] {
   const boundBytes = outputBoundBytes(limits, packed.length);
-  const blocks: Buffer[] = [];
-  if (packed.length < HEADER.length || packed.compare(HEADER, 0, MAGIC_BYTES, 0, MAGIC_BYTES) !== 0) {
-    blocks.push(packed);
-  } else {
-    const compatible = packed.readInt32BE(COMPATIBLE_AT);
-    if (compatible !== 1) throw undecodable('snappy', `stream version ${compatible} is not supported`);
-    let pos = HEADER.length;
-    while (pos < packed.length) {
-      const size = pos + 4 <= packed.length ? packed.readInt32BE(pos) : -1;
-      if (size <= 0 || size > packed.length - pos - 4) throw undecodable('snappy', `the stream is truncated at ${pos}`);
-      blocks.push(packed.subarray(pos + 4, pos + 4 + size));
-      pos += 4 + size;
-    }
-  }
+  const { blocks } = splitSnappyStreams(packed);
   let total = 0;
   for (const block of blocks) {
     const plainBytes = plainBytesOf(block);

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest';
 import { compareLogs, type ReadLog } from '../../src/migration/log-comparison.js';
 import { encodeEmptyBatch } from '../../src/record/empty-batch.js';
 import { stampBatch } from '../../src/record/record-batch.js';
+import { batchOf, piece, SEVERAL_FRAMES } from '../record/framed-batches.js';
 import { batch, inTransaction } from './clusters.js';
 
 /** One word for each offset: "-" is a gap, "!" marks an aborted record, and "@" a later timestamp. */
@@ -67,6 +68,15 @@ test('compares records that the sides have batched differently', async () => {
   });
   expect(await compare('', 'a=1 b=2 c=3', { source })).toEqual({ records: 3, compacted: 0 });
   await expect(compare('', 'a=1 - c=3', { source })).rejects.toThrow('offset 1 is missing');
+});
+
+test('a batch that cannot be decoded is a difference, even if both sides have the same bytes', async () => {
+  const only = (bytes: Buffer) => async () => ({ batches: [bytes], aborted: [], start: 0, stable: 3, end: 3 });
+  const against = (source: Buffer, copy: Buffer) => compare('', '- - -', { source: only(source), copy: only(copy) });
+  const [good, bad] = [SEVERAL_FRAMES['two zstd frames'](), batchOf('lz4', piece('lz4'), Buffer.from('rest'))];
+  expect(await against(good, good)).toEqual({ records: 3, compacted: 0 });
+  await expect(against(bad, bad)).rejects.toThrow('the batch at offset 0 on Varve cannot be decoded: lz4');
+  await expect(against(bad, good)).rejects.toThrow('the batch at offset 0 on the source cannot be decoded');
 });
 
 test('finds any one missing key among more than fit in memory', async () => {

@@ -39,11 +39,11 @@ test.for([
     for (let bit = 0; bit < 8 * packed.length; bit++) {
       const flipped = Buffer.from(packed);
       flipped[bit >> 3] ^= 1 << (bit & 7);
-      const decoded = decodeInAddon(decoder, flipped, LIMITS);
+      const decoded = decodeInAddon(decoder, flipped, LIMITS.maxBytes);
       if (decoded !== undefined) expect(decoded.equals(reference(flipped)), `bit ${bit}`).toBe(true);
-      expect(decodeInAddon(decoder, packed.subarray(0, bit >> 3), LIMITS)).toBeUndefined();
-      expect(decodeInAddon(decoder, packed, LIMITS).equals(plain)).toBe(true);
+      expect(decodeInAddon(decoder, packed.subarray(0, bit >> 3), LIMITS.maxBytes)).toBeUndefined();
+      expect(decodeInAddon(decoder, packed, LIMITS.maxBytes).equals(plain)).toBe(true);
     }
-    expect(decodeInAddon(decoder, Buffer.concat([packed, packed]), LIMITS)).toBeUndefined();
+    expect(decodeInAddon(decoder, Buffer.concat([packed, packed]), LIMITS.maxBytes)).toBeUndefined();
   },
 );

@@ -14,6 +14,7 @@ import { majority } from '../../raft/quorum.js';
 import type { Raft } from '../../raft/raft.js';
 import type { Membership, NodeId, Ready } from '../../raft/types.js';
 import { MAX_LEVEL_4_BATCH_BYTES } from '../../record/limits.js';
+import { refuseSeveralFrames } from '../../record/several-frames.js';
 import type { TransactionMarker } from '../../record/transaction-marker.js';
 import type { RemoteLog } from '../../tier/remote-log.js';
 import { isInternalTopic } from '../../conventions/topic-name.js';
@@ -151,6 +152,8 @@ export class PartitionLeader {
     // Enforce the level 4 batch size limit, since this node's configuration may raise it before its peers are upgraded.
     if (end - start > MAX_LEVEL_4_BATCH_BYTES && !supports(this.#replica.policy.commonLevel(), 'large-batches'))
       checkSizes(body, start, end, MAX_LEVEL_4_BATCH_BYTES);
+    if (!supports(this.#replica.policy.commonLevel(), 'multi-frame-batches'))
+      refuseSeveralFrames(body, start, end, this.#replica.name);
     try {
       this.#append(request, part, (term) => this.#log.appendProduced(body, start, end, term, expectedOffset));
     } catch (error) {

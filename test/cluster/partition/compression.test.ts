@@ -5,6 +5,7 @@ import { completeBatch } from '../../../src/record/batch-header.js';
 import { codecFor } from '../../../src/record/codecs.js';
 import { COMPRESSIONS, type Compression } from '../../../src/record/types.js';
 import { FrameType } from '../../../src/rpc/protocol.js';
+import { SEVERAL_FRAMES, VALUES } from '../../record/framed-batches.js';
 import { eventually, simulateCluster, startCluster, until } from '../harness.js';
 import {
   code,
@@ -239,6 +240,26 @@ test('compression is refused below feature level 6; configured topics and stored
   await eventually(async () => expect(await stored()).toEqual(['lz4', 'zstd']));
   await admin.alterTopic('old', { compression: null });
   expect(admin.view.topic('old').properties).toEqual({});
+});
+
+test('batches of several frames are stored as they are only from feature level 13', async () => {
+  const topics = [{ name: 'events' }, { name: 'packed', compression: 'lz4' }];
+  const cluster = await simulateCluster(1, { topics, featureLevel: 12 });
+  const append = async (topic: string, batch: Buffer) => cluster.node(1).partition(topic, 0).append(batch);
+  const batches = Object.values(SEVERAL_FRAMES).map((batch) => batch());
+  await eventually(() => append('events', batchOf('zstd', 'single')));
+  await append('events', batchOf('snappy', 'single'));
+  for (const batch of batches) {
+    const refusal = { code: 'UNSUPPORTED_CODEC', message: expect.stringContaining('needs feature level 13') };
+    await expect(append('events', Buffer.concat([batchOf('zstd', 'before'), batch]))).rejects.toMatchObject(refusal);
+    await append('packed', batch);
+  }
+
+  await cluster.admin().raiseFeatureLevel();
+  await until('the level has risen', () => cluster.node(1).cluster.commonLevel > 12);
+  for (const batch of batches) await append('events', batch);
+  const records = await decodeRead(await cluster.node(1).partition('events', 0).read(0));
+  expect(records.map(({ value }) => `${value}`)).toEqual(['single', 'single', ...batches.flatMap(() => VALUES)]);
 });
 
 test("new topics get the cluster's defaults, which survive a restart", async () => {
