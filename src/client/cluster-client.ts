@@ -7,6 +7,9 @@
  * concurrent callers share one request.
  */
 import { setMaxListeners } from 'node:events';
+import { REPEATED_BY_CLIENT } from '../concurrency/repeated-errors.js';
+import { timeoutError } from '../concurrency/retry.js';
+import { AttemptLimit, type Backoff, backoffMs } from '../concurrency/backoff.js';
 import { type Environment, sleep, systemEnvironment, type Timer } from '../system/environment.js';
 import { VarveError } from '../errors/errors.js';
 import { inParallel } from '../concurrency/in-parallel.js';
@@ -42,20 +45,6 @@ const ANY_NODE_TIMEOUT_MS = 5000;
 const UNKNOWN_TOPIC_MS = 2000;
 const UNKNOWN_TOPIC_PAUSE_MS = 50;
 const DIAL_TIMEOUT_MS = 5000;
-
-/** Retriable errors. They include OUTCOME_UNKNOWN because this class sends only reads and changes with an identity, never produce requests. */
-const TRIED_AGAIN: ReadonlySet<string> = new Set([
-  // CLOSED comes from a node that is closing. This client's own closing is checked separately.
-  'CLOSED',
-  // DISK_FAILED comes from a node that leaves replication. The other replicas will elect a leader.
-  'DISK_FAILED',
-  'NOT_LEADER',
-  'CONNECTION_LOST',
-  'OUTCOME_UNKNOWN',
-  'OBJECT_STORE_UNAVAILABLE',
-  'OVERLOADED',
-  'TIMEOUT',
-]);
 
 const NOT_HEARD_OF: ReadonlySet<string> = new Set(['UNKNOWN_TOPIC', 'UNKNOWN_PARTITION']);
 
@@ -252,13 +241,13 @@ export class ClusterClient {
       partition,
       triedEpoch,
       attempt,
-      backoffMs(attempt, this.environment.random),
+      pauseMs(attempt, this.environment.random),
     );
     try {
       if (!hasNewLeader) await this.refresh(topic);
       this.#lastError = undefined;
     } catch (error) {
-      if (!(error instanceof VarveError) || !TRIED_AGAIN.has(error.code)) throw error;
+      if (!(error instanceof VarveError) || !REPEATED_BY_CLIENT.has(error.code)) throw error;
       this.#lastError = error;
       return;
     } finally {
@@ -403,6 +392,8 @@ export class ClusterClient {
   #askInTurn(what: string, header: readonly unknown[], send: Send): Promise<Reply> {
     const { requestTimeoutMs } = this.#options;
     const first = this.#firstAsked++;
+    const deadlineMs = this.environment.monotonic() + requestTimeoutMs;
+    const limit = new AttemptLimit(this.environment, Math.min(ANY_NODE_TIMEOUT_MS, requestTimeoutMs));
     return this.#untilDeadline(what, requestTimeoutMs, async (attempt) => {
       const links = this.#linksToAsk(first);
       const link = links[attempt % links.length]!;
@@ -410,7 +401,7 @@ export class ClusterClient {
         // Try the next node if the handshake is slow, since a frozen node's port still accepts connections.
         if (!link.isOpen && attempt + 1 < links.length && !(await link.opensWithin(HEDGE_MS)))
           throw new VarveError('CONNECTION_LOST', `${link.address} has not answered yet`);
-        return await send(link, header, Math.min(ANY_NODE_TIMEOUT_MS, requestTimeoutMs));
+        return await limit.run((limitMs) => send(link, header, limitMs), deadlineMs - this.environment.monotonic());
       } catch (error) {
         // If this node refused the handshake, try the next one, which may accept it.
         const hasNext = attempt + 1 < links.length || (link.hasRefused(error) && this.#mayBeAccepted(links));
@@ -607,7 +598,7 @@ export class ClusterClient {
             if (error.code === 'UNKNOWN_TOPIC') {
               unknownTopic = error;
               deniers++;
-            } else if (!TRIED_AGAIN.has(error.code)) refusal = error;
+            } else if (!REPEATED_BY_CLIENT.has(error.code)) refusal = error;
             else isSomebodyAway = true;
             if (next < links.length) {
               askNext();
@@ -681,19 +672,15 @@ export class ClusterClient {
         return result;
       } catch (error) {
         this.#requireOpen();
-        if (!(error instanceof VarveError) || !TRIED_AGAIN.has(error.code)) throw error;
+        if (!(error instanceof VarveError) || !REPEATED_BY_CLIENT.has(error.code)) throw error;
         // The last attempt gets only the time that is left, so its timeout says less than a node's answer before it.
         const isCutShort = error.code === 'TIMEOUT' && cause?.code === 'OBJECT_STORE_UNAVAILABLE';
         // Likewise, one node's refusal says more than another's silence.
         const isSilence = error.code === 'CONNECTION_LOST' && isRefusedDial(cause?.cause);
         if (cause === undefined || !(isCutShort || isSilence)) cause = error;
         this.#lastError = cause;
-        const waitMs = backoffMs(number, this.environment.random);
-        if (this.environment.monotonic() + waitMs >= deadlineMs) {
-          throw new VarveError('TIMEOUT', `${what}: timed out after ${timeoutMs} ms; last error: ${cause.message}`, {
-            cause,
-          });
-        }
+        const waitMs = pauseMs(number, this.environment.random);
+        if (this.environment.monotonic() + waitMs >= deadlineMs) throw timeoutError(what, timeoutMs, cause);
         await pause(waitMs, number);
       }
     }
@@ -728,16 +715,14 @@ function isUnknownTopic(error: unknown): boolean {
   return error instanceof VarveError && error.code === 'UNKNOWN_TOPIC';
 }
 
-const BACKOFF_MIN_MS = 20;
-const BACKOFF_MAX_MS = 250;
+const BACKOFF: Backoff = { minMs: 20, maxMs: 250 };
 
 /**
  * Milliseconds to wait before retry number `attempt` (from 0). The first retry is immediate, since the usual cause is
  * stale metadata. Later delays double up to a limit, with jitter over their upper half, so that the clients of a failed
  * node do not all retry at once. `random` is uniform in [0, 1).
  */
-function backoffMs(attempt: number, random: () => number): number {
+function pauseMs(attempt: number, random: () => number): number {
   if (attempt === 0) return 0;
-  const ceiling = Math.min(BACKOFF_MAX_MS, BACKOFF_MIN_MS * 2 ** Math.min(attempt - 1, 16));
-  return (ceiling / 2) * (1 + random());
+  return (backoffMs(BACKOFF, attempt - 1) / 2) * (1 + random());
 }

@@ -1,11 +1,8 @@
 /** The retry loop shared by all code on a node, and the classification of errors as transient. */
 import { type Environment, sleep } from '../system/environment.js';
-import { type ErrorCode, VarveError } from '../errors/errors.js';
-
-const PAUSE_MIN_MS = 5;
-const PAUSE_MAX_MS = 250;
-/** Errors that mean a call was interrupted. CLOSED is among them because it may come from another node. */
-const INTERRUPTED: ReadonlySet<ErrorCode> = new Set(['OUTCOME_UNKNOWN', 'TIMEOUT', 'SESSION_EXPIRED', 'CLOSED']);
+import { VarveError } from '../errors/errors.js';
+import { backoffMs, CALL_BACKOFF } from './backoff.js';
+import { INTERRUPTED } from './repeated-errors.js';
 
 /** Which errors `retry` retries, how long it backs off, and when it gives up. */
 export interface RetryPolicy {
@@ -26,19 +23,35 @@ export function isTransient(error: unknown): boolean {
   return error instanceof VarveError && (error.retriable || INTERRUPTED.has(error.code));
 }
 
+/** The error of a call whose time is up, with the error of its last attempt as the cause. */
+export function timeoutError(what: string, timeoutMs: number, cause: VarveError): VarveError {
+  return new VarveError('TIMEOUT', `${what}: timed out after ${timeoutMs} ms; last error: ${cause.message}`, { cause });
+}
+
 /** Repeats a call while it fails with a `VarveError` that the policy accepts. */
-export async function retry<T>(environment: Environment, policy: RetryPolicy, attempt: () => Promise<T>): Promise<T> {
-  const { when, timeoutMs = Number.POSITIVE_INFINITY, timedOut, maxPauseMs = PAUSE_MAX_MS, signal } = policy;
+export function retry<T>(environment: Environment, policy: RetryPolicy, attempt: () => Promise<T>): Promise<T> {
+  return retryWithin(environment, policy, () => attempt());
+}
+
+/** Like `retry`, and tells each attempt how much of `timeoutMs` is left, so that the time-out can cover the attempts too. */
+export async function retryWithin<T>(
+  environment: Environment,
+  policy: RetryPolicy,
+  attempt: (leftMs: number) => Promise<T>,
+): Promise<T> {
+  const { when, timeoutMs = Number.POSITIVE_INFINITY, timedOut, maxPauseMs = CALL_BACKOFF.maxMs, signal } = policy;
   const deadline = environment.monotonic() + timeoutMs;
-  for (let failures = 0; ; failures++) {
+  for (let failures = 0, leftMs = timeoutMs; ; failures++) {
     signal?.throwIfAborted();
     try {
-      return await attempt();
+      return await attempt(leftMs);
     } catch (error) {
       if (!(error instanceof VarveError && (when?.(error) ?? error.retriable))) throw error;
-      const leftMs = deadline - environment.monotonic();
-      if (leftMs > 0) await sleep(environment, Math.min(leftMs, maxPauseMs, PAUSE_MIN_MS * 2 ** failures), signal);
-      if (environment.monotonic() >= deadline) throw timedOut?.(error) ?? error;
+      const pauseMs = backoffMs({ minMs: CALL_BACKOFF.minMs, maxMs: maxPauseMs }, failures);
+      leftMs = deadline - environment.monotonic();
+      if (leftMs > 0) await sleep(environment, Math.min(leftMs, pauseMs), signal);
+      leftMs = deadline - environment.monotonic();
+      if (leftMs <= 0) throw timedOut?.(error) ?? error;
     }
   }
 }

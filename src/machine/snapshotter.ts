@@ -7,6 +7,7 @@
  *            A `SlicedMachine` is encoded only just ahead of this step, so that its snapshot is never in memory as a whole
  *   trim     the log, up to the last complete snapshot or the oldest command that the machine still needs
  */
+import { type Backoff, backoffMs } from '../concurrency/backoff.js';
 import { buggify } from '../diagnostics/buggify.js';
 import { type Environment, type Timer, turn } from '../system/environment.js';
 import { VarveError } from '../errors/errors.js';
@@ -24,7 +25,7 @@ const PART_BYTES = 128 * 1024;
 /** Bytes encoded in one turn of the event loop, unless one of the machine's parts is larger. */
 const SLICE_BYTES = 32 * 1024;
 /** The backoff after a failed snapshot, since each attempt may use up more of a nearly full disk. */
-const RETRY_MS = { first: 1000, max: 60_000 };
+const BACKOFF: Backoff = { minMs: 1000, maxMs: 60_000 };
 /** While a machine still needs old commands, `releaseTo` is polled this long after each change. */
 const RELEASE_CHECK_MS = 1000;
 /**
@@ -71,7 +72,7 @@ export class Snapshotter {
   #taking: Promise<void> | undefined;
   /** The monotonic time of the next attempt after a failure, delayed because encoding the state is expensive. */
   #retryAt = 0;
-  #retryMs = RETRY_MS.first;
+  #failures = 0;
   /** The machine's highest `memoryBytes` since the last snapshot began. */
   #peakBytes = 0;
   #isTrimming = false;
@@ -137,14 +138,13 @@ export class Snapshotter {
     this.#taking = this.#write(isForced);
     try {
       await this.#taking;
-      this.#retryMs = RETRY_MS.first;
+      this.#failures = 0;
     } catch (error) {
       this.#noteRefusal(error);
       // Restore the counters, so that the snapshot stays due.
       this.commandBytes += commandBytes;
       this.#peakBytes = Math.max(this.#peakBytes, peakBytes);
-      this.#retryAt = this.#options.environment.monotonic() + this.#retryMs;
-      this.#retryMs = Math.min(2 * this.#retryMs, RETRY_MS.max);
+      this.#retryAt = this.#options.environment.monotonic() + backoffMs(BACKOFF, this.#failures++);
       throw error;
     } finally {
       this.#taking = undefined;

@@ -2,6 +2,7 @@
  * Tracks a consumer's handler calls whose promises are still pending. The shard limits deliveries, but a delivery can time out or be lost
  * while its handler keeps running, so only this node can limit concurrent handlers. A consumer keeps one instance across its reconnections.
  */
+import { type Backoff, backoffMs } from '../concurrency/backoff.js';
 import type { Delivery } from './contract/types.js';
 import { type Lifetime, Signal } from './contract/waiting.js';
 import type { HeldDelivery } from './shard-session.js';
@@ -15,7 +16,7 @@ const PATIENCE_MS = 60_000;
  * The delay before a failed message is delivered again, in a queue without `backoffMs`. Otherwise a message whose handler always throws
  * would keep its consumer busy.
  */
-const BACKOFF_MS = { first: 1000, max: 60_000 };
+const BACKOFF: Backoff = { minMs: 1000, maxMs: 60_000 };
 
 export class RunningHandlers {
   /** Fires when a handler stops counting, or the limit has changed. */
@@ -80,5 +81,5 @@ export class RunningHandlers {
 /** Returns the message of a handler that has thrown to its queue, as a failed delivery. */
 export function retryLater(delivery: Delivery): Promise<boolean> {
   if (delivery.queue.settings.backoffMs !== undefined) return delivery.release();
-  return delivery.release(Math.min(BACKOFF_MS.max, BACKOFF_MS.first * 2 ** (delivery.failures ?? 0)));
+  return delivery.release(backoffMs(BACKOFF, delivery.failures ?? 0));
 }

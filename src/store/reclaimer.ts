@@ -10,6 +10,7 @@
  * short of a resource. Full collections stop the process and make V8 recompile hot code, so they take at most 1% of its
  * time except in a shortage, and become rarer while a reader really holds a view.
  */
+import { type Backoff, backoffMs } from '../concurrency/backoff.js';
 import type { Disk } from '../disk/disk.js';
 import type { Environment, Timer } from '../system/environment.js';
 import type { MappedSegments } from '../segment/mapped-segments.js';
@@ -17,7 +18,7 @@ import type { MappedSegments } from '../segment/mapped-segments.js';
 const POLL_MS = 250;
 /** How long an incremental garbage collection is given to finish. */
 const INCREMENTAL_MS = 2000;
-const PAUSE_MAX_MS = 60_000;
+const BACKOFF: Backoff = { minMs: POLL_MS, maxMs: 60_000 };
 const PAUSE_PER_COLLECTION_MS = 100;
 /** Deleted segments wait for a collection only within all of these limits. `segments` is half of what disk/deleted-files.ts frees gradually. */
 const WAITING = { maxMs: 60_000, segments: 8, partOfFreeSpace: 1 / 32 };
@@ -40,7 +41,8 @@ export class Reclaimer {
   /** When the last garbage collection ended, by the monotonic clock. */
   #collectedAt = Number.NEGATIVE_INFINITY;
   #collectionMs = 0;
-  #pauseMs = POLL_MS;
+  /** The collections since one was last needed anew. Each lengthens the pause before the next. */
+  #collections = 0;
   /** When the last incremental garbage collection was requested. */
   #hintedAt = Number.NEGATIVE_INFINITY;
   /** True while the last incremental collection has freed nothing. */
@@ -58,7 +60,7 @@ export class Reclaimer {
   check(): void {
     const { pinnedDeletedBytes } = this.#parts.disk.stats();
     if (pinnedDeletedBytes > this.#pinnedBytes) {
-      this.#pauseMs = POLL_MS;
+      this.#collections = 0;
       this.#parts.disk.freeSpace().then(
         ({ freeBytes }) => (this.#freeBytes = freeBytes),
         () => (this.#freeBytes = 0),
@@ -77,7 +79,7 @@ export class Reclaimer {
 
   /** Called when a segment could not be mapped. Unmaps as many other segments as possible. */
   needAddressSpace(): void {
-    if (!this.#needsAddressSpace) this.#pauseMs = POLL_MS;
+    if (!this.#needsAddressSpace) this.#collections = 0;
     this.#needsAddressSpace = true;
     this.check();
   }
@@ -103,7 +105,7 @@ export class Reclaimer {
   get #isDue(): boolean {
     const { environment, isUrgent } = this.#parts;
     const rationMs = isUrgent() ? this.#collectionMs : PAUSE_PER_COLLECTION_MS * this.#collectionMs;
-    return environment.monotonic() - this.#collectedAt >= Math.max(this.#pauseMs, rationMs);
+    return environment.monotonic() - this.#collectedAt >= Math.max(backoffMs(BACKOFF, this.#collections), rationMs);
   }
 
   get #mayWait(): boolean {
@@ -134,6 +136,6 @@ export class Reclaimer {
     disk.reclaim();
     this.#collectedAt = environment.monotonic();
     this.#collectionMs = this.#collectedAt - began;
-    this.#pauseMs = Math.min(2 * this.#pauseMs, PAUSE_MAX_MS);
+    this.#collections++;
   }
 }

@@ -1,10 +1,11 @@
 /** Opens or creates a table, and carries a handle's requests to its leader: in a local folder, from a node, or from a plain client. */
+import { REPEATABLE } from '../concurrency/repeated-errors.js';
 import { checkInteger, invalid, isObject } from '../errors/arguments.js';
 import { createTopic, listTopics, type TopicSummary } from '../client/admin/topics.js';
 import { type ClientRuntime, ClusterClient } from '../client/cluster-client.js';
 import type { ClientOptions } from '../client/options.js';
 import { resolveClientOptions } from '../client/resolved-options.js';
-import { crcOf, REPEATABLE, responseBytes } from '../cluster/machine/call-replies.js';
+import { crcOf, responseBytes } from '../cluster/machine/call-replies.js';
 import type { MachineCallHeader } from '../cluster/machine/machine-calls.js';
 import type { Node } from '../cluster/node/node.js';
 import type { CreateTopicOptions } from '../cluster/topic-commands.js';
@@ -15,7 +16,7 @@ import { EmbeddedMachineLog } from '../machine/embedded-machine.js';
 import { RunningMachine } from '../machine/running-machine.js';
 import { pack, unpack } from '../machine/values.js';
 import { defaultMemoryLimitBytes } from '../system/memory-limit.js';
-import { retry } from '../concurrency/retry.js';
+import { retry, timeoutError } from '../concurrency/retry.js';
 import { FrameType } from '../rpc/protocol.js';
 import { openStore } from '../store/store.js';
 import { isTopicName, TABLE_MACHINE } from '../conventions/topic-name.js';
@@ -256,10 +257,7 @@ function sender(
   const when = ({ code }: VarveError): boolean => REPEATABLE.has(code) && code !== 'DISK_FULL' && mayRecover();
   const { requestTimeoutMs = DEFAULT_TIMEOUT_MS } = options;
   return (request, { encode = () => pack(request), onFailure, timeoutMs = requestTimeoutMs } = {}) => {
-    const timedOut = (cause: VarveError): VarveError =>
-      new VarveError('TIMEOUT', `table "${name}": timed out after ${timeoutMs} ms; last error: ${cause.message}`, {
-        cause,
-      });
+    const timedOut = (cause: VarveError): VarveError => timeoutError(`table "${name}"`, timeoutMs, cause);
     return retry(environment, { when, timeoutMs, timedOut }, () =>
       observed(attempt(request, encode), onFailure),
     ) as never;

@@ -1,9 +1,9 @@
 /** What the MQTT connections of a node share: the replicated state, the exchanges, and the queues of sessions. */
 import { supports } from '../../conventions/features.js';
 import {
-  type FullClientAccess,
   type Channel,
   ensureInternalTopic,
+  type FullClientAccess,
   isTransient,
   type MachineHandle,
   type MachineSession,
@@ -185,12 +185,12 @@ export class Broker {
   }
 
   /** Resolves with true once the wills of a client's earlier connections are published, or with false if it is closed before. */
-  async whenWillsPublished({ key, transport }: Client): Promise<boolean> {
-    for (let waitMs = 10; ; waitMs = Math.min(2 * waitMs, POLL_MS)) {
-      await this.pause(waitMs);
+  whenWillsPublished({ key, transport }: Client): Promise<boolean> {
+    return retry(this.node.environment, { when: isTransient, maxPauseMs: POLL_MS }, async () => {
       if (!(await this.ask('hasPendingWill', key).catch(() => true))) return true;
       if (transport.closed) return false;
-    }
+      throw new VarveError('TIMEOUT', 'a will is not published yet');
+    });
   }
 
   /**

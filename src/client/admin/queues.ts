@@ -1,4 +1,5 @@
 /** Sends `Admin`'s queue requests to the queue engine's administration channel (queue/administration.ts). */
+import { isNotServed } from '../../errors/channel-errors.js';
 import { retry } from '../../concurrency/retry.js';
 import { responseOf } from '../../cluster/machine/call-replies.js';
 import { SHARD_TOPIC, shardCounts } from '../../controller/internal-topics.js';
@@ -73,7 +74,7 @@ async function startQueues(cluster: ClusterClient): Promise<void> {
   await link
     .request(FrameType.ChannelCall, [CLIENT_CHANNEL, 0, ['start']], CHANGE_TIMEOUT_MS)
     .catch((cause: VarveError) => {
-      if (!cause.message.includes('is not served')) throw cause;
+      if (!isNotServed(cause)) throw cause;
       const advice = 'upgrade its nodes, or start them with a listener such as --amqp-listen';
       throw new VarveError('UNKNOWN_QUEUE', `this cluster has no queues, and cannot create any: ${advice}`, { cause });
     });

@@ -2,6 +2,7 @@
  * Asks partitions' leaders for replica moves (cluster/moves/mover.ts), and polls until they are done. From feature level 8 on, the
  * cluster stores a move and finishes it without this client. Below that, each poll states the move again.
  */
+import { backoffMs, CALL_BACKOFF } from '../../concurrency/backoff.js';
 import { sleep } from '../../system/environment.js';
 import type { PartitionStatus } from '../../cluster/status.js';
 import { CONTROLLER_LOG } from '../../cluster/node-options.js';
@@ -38,8 +39,6 @@ export interface MoveOptions {
 }
 
 /** Polling backs off, since moving an empty partition takes milliseconds and a large one minutes. */
-const PAUSE_MIN_MS = 10;
-const PAUSE_MAX_MS = 250;
 /** How long a move waits for a node to connect. A node that has just started needs less; a missing one fails the move. */
 const OBSTACLE_MAX_MS = 10_000;
 
@@ -96,7 +95,7 @@ export async function assign(
 ): Promise<boolean> {
   let isWaiting = part === 'wait';
   let freeMs = cluster.environment.monotonic();
-  for (let pauseMs = PAUSE_MIN_MS; ; pauseMs = Math.min(PAUSE_MAX_MS, 2 * pauseMs)) {
+  for (let polls = 1; ; polls++) {
     signal?.throwIfAborted();
     const status = await leaderStatus(cluster, topic, partition);
     const members = await wanted(status.membership.configuration);
@@ -115,7 +114,7 @@ export async function assign(
         `${topic}-${partition}: ${obstacle}. ${isStored ? STILL_WANTED : START_IT}`,
       );
     }
-    await sleep(cluster.environment, pauseMs);
+    await sleep(cluster.environment, backoffMs(CALL_BACKOFF, polls));
   }
 }
 
@@ -135,7 +134,7 @@ async function awaitMember(cluster: ClusterClient, id: number, name: string): Pr
     if (cluster.environment.monotonic() > deadlineMs) {
       throw new VarveError('CHANGE_FAILED', `${name}: node ${id} is unreachable. ${START_IT}`);
     }
-    await sleep(cluster.environment, PAUSE_MAX_MS);
+    await sleep(cluster.environment, CALL_BACKOFF.maxMs);
   }
 }
 

@@ -13,6 +13,7 @@
  *
  * Batches respect the topic's known size limit. If the limit was lowered meanwhile, a refused batch is split and sent again.
  */
+import { REPEATED_BATCH, REPEATED_IDEMPOTENT_BATCH } from '../../concurrency/repeated-errors.js';
 import type { Environment } from '../../system/environment.js';
 import { SendPace } from '../../concurrency/send-pace.js';
 import { invariant, VarveError } from '../../errors/errors.js';
@@ -57,16 +58,6 @@ export interface BatchSettings {
 const INITIAL_BYTES_MIN = 1024;
 /** Extra room in a batch's buffer. The builder reserves more than a record needs, so a full batch would otherwise double its buffer. */
 const BUILDER_SLACK_BYTES = 256;
-
-/** Codes after which the same bytes may be sent again: the request had no effect, and another try may succeed. */
-const SENT_AGAIN: ReadonlySet<string> = new Set(['NOT_LEADER', 'CONNECTION_LOST', 'OVERLOADED', 'NOT_ENOUGH_NODES']);
-
-/** An idempotent batch is also retried after a lost response, or when an earlier batch's failure left a gap. */
-const SENT_AGAIN_IF_NUMBERED: ReadonlySet<string> = new Set([
-  ...SENT_AGAIN,
-  'OUTCOME_UNKNOWN',
-  'OUT_OF_ORDER_SEQUENCE',
-]);
 
 export class PartitionQueue {
   open: ProducerBatch | undefined;
@@ -301,7 +292,7 @@ export class PartitionQueue {
     if (!this.isNumbered && part.sequence <= this.#landedSequence) return false;
     // A single record cannot be split.
     if (code === 'BATCH_TOO_LARGE') return part.batches.length > 1 || part.batches[0]!.records > 1;
-    return (this.isNumbered ? SENT_AGAIN_IF_NUMBERED : SENT_AGAIN).has(code);
+    return (this.isNumbered ? REPEATED_IDEMPOTENT_BATCH : REPEATED_BATCH).has(code);
   }
 
   async #divide(batch: ProducerBatch, bytesMax: number): Promise<void> {

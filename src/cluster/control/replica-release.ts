@@ -8,6 +8,7 @@
  *   - Every placed member has read its own copy, and found it intact (repair/copy-proof.ts).
  *   - Those copies have this log's acknowledged records, or an operator has agreed to discard them.
  */
+import { type Backoff, backoffMs } from '../../concurrency/backoff.js';
 import type { Placement } from '../../controller/placements.js';
 import { invariant } from '../../errors/errors.js';
 import { inParallel } from '../../concurrency/in-parallel.js';
@@ -22,8 +23,7 @@ import { mayGo, membersOf, votersOf } from './left-replica.js';
 
 const PARALLEL_PROOFS = 4;
 /** The pause before the members are asked again doubles from the first to the second. */
-const PAUSE_MIN_MS = 100;
-const PAUSE_MAX_MS = 5000;
+const BACKOFF: Backoff = { minMs: 100, maxMs: 5000 };
 
 /** Why a replica that has left keeps its log. */
 export type Doubt =
@@ -32,7 +32,7 @@ export type Doubt =
 
 interface Kept {
   doubt: Doubt | undefined;
-  pauseMs: number;
+  rounds: number;
   dueAt: number;
 }
 
@@ -63,14 +63,14 @@ export class ReplicaRelease {
   /** Called when a replica's placement, leader or membership may have changed. */
   look(replica: Replica): void {
     if (this.#kept.has(replica) || this.#placementWithout(replica) === undefined) return;
-    this.#kept.set(replica, { doubt: undefined, pauseMs: PAUSE_MIN_MS, dueAt: 0 });
+    this.#kept.set(replica, { doubt: undefined, rounds: 0, dueAt: 0 });
     this.rounds.after(0);
   }
 
   /** Why the replica is kept, if that has lasted for some seconds. */
   doubtOf(replica: Replica): Doubt | undefined {
     const kept = this.#kept.get(replica);
-    return kept?.pauseMs === PAUSE_MAX_MS ? kept.doubt : undefined;
+    return kept !== undefined && backoffMs(BACKOFF, kept.rounds) === BACKOFF.maxMs ? kept.doubt : undefined;
   }
 
   async #round(): Promise<void> {
@@ -82,11 +82,10 @@ export class ReplicaRelease {
         return { kind: 'no-controller' } as const;
       });
       if (this.#placementWithout(replica) === undefined) this.#kept.delete(replica);
-      kept.dueAt = environment.monotonic() + kept.pauseMs;
-      kept.pauseMs = Math.min(PAUSE_MAX_MS, 2 * kept.pauseMs);
+      kept.dueAt = environment.monotonic() + backoffMs(BACKOFF, kept.rounds++);
     });
     for (const { dueAt } of this.#kept.values())
-      this.rounds.after(Math.max(PAUSE_MIN_MS, dueAt - environment.monotonic()));
+      this.rounds.after(Math.max(BACKOFF.minMs, dueAt - environment.monotonic()));
   }
 
   /** Empties the log, unless there is a doubt. @throws VarveError as `Controller.query` */

@@ -4,6 +4,7 @@
  * Twice in an election timeout it gathers facts, lets leadership.ts decide, and acts. Its limits count those checks, not time, so a
  * pause of the process proves nothing. While all is well, a check visits no idle replica.
  */
+import { backoffMs } from '../../concurrency/backoff.js';
 import type { NodeEvent } from '../../diagnostics/node-event.js';
 import type { Store } from '../../store/store.js';
 import { type GroupClock, TICKS_PER_HEARTBEAT } from '../clock/group-clock.js';
@@ -25,7 +26,7 @@ const COMMIT_CHECKS = 40;
 /** A disk is slow once its writes have waited `delayMs`, and `factor` times as long as on most close peers, for `forMs`. */
 const SLOW = { delayMs: 100, factor: 4, forMs: 3000, recoveryMs: 30_000 };
 /** The pause between handovers of a replica doubles, since each refuses producers for a moment, and all nodes may have the fault. */
-const PAUSE_MS = { min: 100, max: 10_000, forgotten: 60_000 };
+const PAUSE_MS = { minMs: 100, maxMs: 10_000, forgotten: 60_000 };
 /** The pauses that checks make are this many times as long as those after a refused append, where producers are refused anyway. */
 const CHECK_PATIENCE = 6;
 
@@ -216,7 +217,7 @@ export class HealthMonitor {
 
   #handOver(replica: Replica, patience: number): void {
     const [now, last] = [replica.host.now(), this.#handovers.get(replica)];
-    if (last && now - last.at < patience * Math.min(PAUSE_MS.max, PAUSE_MS.min * 2 ** last.attempt)) return;
+    if (last && now - last.at < patience * backoffMs(PAUSE_MS, last.attempt)) return;
     const attempt = last && now - last.at < patience * PAUSE_MS.forgotten ? last.attempt + 1 : 0;
     this.#handovers.set(replica, { at: now, attempt });
     handOver([replica], attempt).catch(this.#parts.onFatal);

@@ -4,18 +4,6 @@ import { VarveError } from '../../errors/errors.js';
 import { unpack } from '../../machine/values.js';
 import type { Reply } from '../../rpc/connection.js';
 
-/** Errors after which nothing was appended, and a retry may succeed. */
-export const NOT_APPLIED: ReadonlySet<string> = new Set([
-  'NOT_LEADER',
-  'CONNECTION_LOST',
-  'OVERLOADED',
-  'TIMEOUT',
-  'DISK_FULL',
-  'DISK_FAILED',
-]);
-/** Errors after which an idempotent call may be retried. */
-export const REPEATABLE: ReadonlySet<string> = new Set([...NOT_APPLIED, 'OUTCOME_UNKNOWN']);
-
 /** Computes the checksum of a frame's body, since the frame's own checksum covers only its header. */
 export function crcOf(bytes: Buffer): number {
   return crc32c(bytes, 0, bytes.length);

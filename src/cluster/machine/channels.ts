@@ -4,6 +4,7 @@
  * A client may give its request as a third field of the header instead. The body is then empty, or holds the `ChangeId` of an
  * administrative change (concurrency/change-origin.ts).
  */
+import { notServed } from '../../errors/channel-errors.js';
 import type { SessionAccess } from '../../access/session-access.js';
 import type { Origin } from '../../concurrency/change-origin.js';
 import { type AbortOptions, unlessAborted } from '../../concurrency/abort.js';
@@ -104,7 +105,7 @@ export class Channel<Request = unknown, Response = unknown> {
   /** @param bytes the encoded request, which this method may keep @internal */
   async answer(bytes: Buffer, from: number, client?: ClientDenials): Promise<Buffer> {
     const where = `channel ${shown(this.#name)} on node ${this.#cluster.view.nodeId}`;
-    if (this.#handler === undefined) throw new VarveError('CONNECTION_LOST', `${where} is not served`);
+    if (this.#handler === undefined) throw notServed(where);
     if (from === 0 && !this.#servesAdmins) throw new VarveError('NOT_AUTHORIZED', `${where} is for nodes only`);
     if (from === 0 && !isPlainMsgpack(bytes))
       throw new VarveError('INVALID_ARGUMENT', `${where}: the request uses a msgpack extension that is not allowed`);

@@ -1,4 +1,5 @@
 /** `node.machine(topic, index)`: a handle through which any node can use a partition's state machine. */
+import { NOT_APPLIED, REPEATABLE } from '../../concurrency/repeated-errors.js';
 import { type AbortOptions, abortable, checkSignal } from '../../concurrency/abort.js';
 import { NO_CLIENT, type Origin } from '../../concurrency/change-origin.js';
 import type { VarveError } from '../../errors/errors.js';
@@ -8,7 +9,6 @@ import type { RunningMachine } from '../../machine/running-machine.js';
 import type { AnswerOf, AnyStateMachine, CommandOf } from '../../machine/state-machine.js';
 import { unpack } from '../../machine/values.js';
 import { encodeQuestion, type MachineResult } from './machine-calls.js';
-import { NOT_APPLIED, REPEATABLE } from './call-replies.js';
 import { deliver, type MachineRoute } from './machine-route.js';
 import { MachineSession } from './machine-session.js';
 

@@ -1,4 +1,5 @@
 /** Routes the calls of a state machine's handle and sessions to its leader. */
+import { backoffMs, CALL_BACKOFF } from '../../concurrency/backoff.js';
 import { refuseEarly } from './command-gate.js';
 import { type ChangeId, type Origin, refuseIfAbandoned, requireAwaited } from '../../concurrency/change-origin.js';
 import { type Environment, sleep } from '../../system/environment.js';
@@ -11,7 +12,7 @@ import { unpack } from '../../machine/values.js';
 import { DEFAULT_LOG_OPTIONS } from '../../log/resolved-options.js';
 import { isMember } from '../../raft/membership.js';
 import type { Sender } from '../../raft/types.js';
-import { retry } from '../../concurrency/retry.js';
+import { retry, timeoutError } from '../../concurrency/retry.js';
 import { FrameType } from '../../rpc/protocol.js';
 import type { Authorize } from '../../table-leader/authorize.js';
 import type { ControlPlane } from '../control/control-plane.js';
@@ -40,7 +41,6 @@ export interface MachineRouteOptions {
 }
 
 export const TIMEOUT_MS = 30_000;
-const PAUSE_MS = { min: 5, max: 250 };
 const NO_BYTES = Buffer.alloc(0);
 
 export class MachineRoute implements BatchTarget {
@@ -141,10 +141,7 @@ export class MachineRoute implements BatchTarget {
     // limit, and are still retried until the node stops.
     const when = ({ code }: VarveError): boolean =>
       codes.has(code) && (this.diskFailure === undefined || timeoutMs === Number.POSITIVE_INFINITY);
-    const timedOut = (cause: VarveError): VarveError =>
-      new VarveError('TIMEOUT', `${this.name}: timed out after ${timeoutMs} ms; last error: ${cause.message}`, {
-        cause,
-      });
+    const timedOut = (cause: VarveError): VarveError => timeoutError(this.name, timeoutMs, cause);
     const policy = { when, timeoutMs, timedOut, signal: this.#options.closing };
     return retry(this.environment, policy, attempt).catch(this.blameDisk);
   }
@@ -164,7 +161,7 @@ export class MachineRoute implements BatchTarget {
 
   /** @throws VarveError CLOSED */
   pause(attempt: number): Promise<void> {
-    return sleep(this.environment, Math.min(PAUSE_MS.max, PAUSE_MS.min * 2 ** attempt), this.#options.closing);
+    return sleep(this.environment, backoffMs(CALL_BACKOFF, attempt), this.#options.closing);
   }
 }
 

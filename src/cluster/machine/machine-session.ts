@@ -7,6 +7,7 @@
  * Questions wait in the same queue, but are never in flight together with commands. They are not in the log, so a question that is
  * repeated after a failure would otherwise see later commands.
  */
+import { REPEATABLE } from '../../concurrency/repeated-errors.js';
 import type { AbortOptions } from '../../concurrency/abort.js';
 import { NO_CLIENT, type Origin } from '../../concurrency/change-origin.js';
 import { VarveError } from '../../errors/errors.js';
@@ -17,7 +18,6 @@ import type { AnswerOf, AnyStateMachine, CommandOf } from '../../machine/state-m
 import { unpack } from '../../machine/values.js';
 import { type Withdrawal, withSubstitutes } from '../../machine/withdrawal.js';
 import { encodeQuestion, type MachineResult } from './machine-calls.js';
-import { REPEATABLE } from './call-replies.js';
 import { deliver, type MachineRoute, TIMEOUT_MS } from './machine-route.js';
 
 const QUESTIONS_IN_FLIGHT = 64;

@@ -3,6 +3,8 @@
  * connections that nodes have among themselves, so it needs no address and no credentials.
  */
 import { setMaxListeners } from 'node:events';
+import { REPEATED_ON_NODE } from '../../concurrency/repeated-errors.js';
+import { backoffMs, CALL_BACKOFF } from '../../concurrency/backoff.js';
 import { type AbortOptions, unlessAborted } from '../../concurrency/abort.js';
 import { ChangeNumbers } from '../../concurrency/change-numbers.js';
 import { NO_CLIENT, type Origin, pinId, refuseIfAbandoned, requireAwaited } from '../../concurrency/change-origin.js';
@@ -12,7 +14,7 @@ import { VarveError } from '../../errors/errors.js';
 import { checkInteger, checkOptionNames } from '../../errors/arguments.js';
 import { FEATURES, type Feature, supports } from '../../conventions/features.js';
 import type { Member } from '../../raft/types.js';
-import { retry } from '../../concurrency/retry.js';
+import { retry, timeoutError } from '../../concurrency/retry.js';
 import { type AssignReplicasReplyHeader, FrameType } from '../../rpc/protocol.js';
 import { shown } from '../../errors/shown.js';
 import type { ControlPlane } from '../control/control-plane.js';
@@ -63,17 +65,6 @@ export interface ClusterParts
   readonly codecFor: Compressor['codecFor'];
 }
 
-/** The error codes that are retried, which is safe because a retried call is idempotent or has an identity. CLOSED may come from another node. */
-const RETRIED: ReadonlySet<string> = new Set([
-  'NOT_LEADER',
-  'CONNECTION_LOST',
-  'OUTCOME_UNKNOWN',
-  'TIMEOUT',
-  'OVERLOADED',
-  'CLOSED',
-]);
-const PAUSE_MIN_MS = 5;
-const PAUSE_MAX_MS = 250;
 /** How long a replica move waits for a target node to connect, since the node may have just started. */
 const ABSENT_MAX_MS = 10_000;
 /** How long a reassignment waits to learn a partition's size from its leader. */
@@ -347,7 +338,7 @@ export class Cluster {
       const now = this.#environment.monotonic();
       if (obstacle === '') movedAt = now;
       else if (now - movedAt > ABSENT_MAX_MS) throw new VarveError('CHANGE_FAILED', `${local.name}: ${obstacle}`);
-      await sleep(this.#environment, Math.min(PAUSE_MAX_MS, PAUSE_MIN_MS * 2 ** attempt), this.#closing.signal);
+      await sleep(this.#environment, backoffMs(CALL_BACKOFF, attempt), this.#closing.signal);
     }
   }
 
@@ -526,9 +517,8 @@ export class Cluster {
   async #retry<T>(what: string, options: RetryOptions, attempt: () => Promise<T>): Promise<T> {
     checkOptionNames(options, RETRY_OPTIONS);
     const timeoutMs = timeoutOf(options);
-    const when = ({ code }: VarveError): boolean => RETRIED.has(code) && !options.signal?.aborted;
-    const timedOut = (cause: VarveError): VarveError =>
-      new VarveError('TIMEOUT', `${what}: timed out after ${timeoutMs} ms; last error: ${cause.message}`, { cause });
+    const when = ({ code }: VarveError): boolean => REPEATED_ON_NODE.has(code) && !options.signal?.aborted;
+    const timedOut = (cause: VarveError): VarveError => timeoutError(what, timeoutMs, cause);
     const policy = { when, timeoutMs, timedOut, signal: this.#closing.signal };
     const attemptIfAwaited = (): Promise<T> => {
       refuseIfAbandoned(originIn(options));

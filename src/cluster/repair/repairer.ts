@@ -4,6 +4,7 @@
  * A repair fails if no peer has the data (corrupted, deleted, or the peer is down) or there is no space for the new file. The
  * failure is reported, and the replica keeps voting and acknowledging, but does not lead.
  */
+import { type Backoff, backoffMs } from '../../concurrency/backoff.js';
 import { type Environment, sleep } from '../../system/environment.js';
 import { VarveError } from '../../errors/errors.js';
 import { ByteRation } from '../../log/compaction/byte-ration.js';
@@ -12,8 +13,7 @@ import { PeerBatches, type RepairPeer } from './peer-batches.js';
 import type { Replica } from '../replica/replica.js';
 import type { RepairStats } from '../status.js';
 
-const PAUSE_MIN_MS = 500;
-const PAUSE_MAX_MS = 60_000;
+const BACKOFF: Backoff = { minMs: 500, maxMs: 60_000 };
 
 export interface RepairerHost {
   readonly environment: Environment;
@@ -34,7 +34,7 @@ export class Repairer {
   #running: Promise<void> | undefined;
   /** Aborted to end the retry back-off early. */
   #wake = new AbortController();
-  #pauseMs = PAUSE_MIN_MS;
+  #pauses = 0;
   #batches = 0;
   #bytes = 0;
   #failures = 0;
@@ -57,7 +57,7 @@ export class Repairer {
 
   /** Retries failed repairs now, for example after a peer has connected. */
   retry(): void {
-    this.#pauseMs = PAUSE_MIN_MS;
+    this.#pauses = 0;
     this.#wake.abort();
   }
 
@@ -75,8 +75,8 @@ export class Repairer {
         if (await this.#repairReplica(replica)) this.#waiting.delete(replica);
       }
       if (this.#waiting.size === 0 || this.#stop.signal.aborted) continue;
-      await sleep(this.#host.environment, this.#pauseMs, this.#wake.signal).catch(() => {});
-      this.#pauseMs = Math.min(2 * this.#pauseMs, PAUSE_MAX_MS);
+      await sleep(this.#host.environment, backoffMs(BACKOFF, this.#pauses), this.#wake.signal).catch(() => {});
+      this.#pauses++;
     }
     // `#running` is cleared synchronously with the last check, so that a later `add` starts a new run.
     this.#running = undefined;

@@ -2,6 +2,7 @@
  * The leader's comparison of a partition's remote log with a listing of its objects. It has missing objects uploaded again while the
  * disks have their records, reports the others, and deletes the objects that are no longer needed.
  */
+import { backoffMs } from '../../concurrency/backoff.js';
 import { invariant } from '../../errors/errors.js';
 import { EMPTY_BODY, type StoredObject } from '../../objects/object-store.js';
 import { classify, notedStartOf, startNoteKey } from '../../tier/collection.js';
@@ -48,7 +49,7 @@ export class ObjectAudit {
   problem = '';
   readonly #term: TierTerm;
   readonly #store: TimedStore;
-  #schedule = { allowedAt: 0, dueAt: 0, pauseMs: SWEEP_PAUSE.minMs, start: -1 };
+  #schedule = { allowedAt: 0, dueAt: 0, calmAudits: 0, start: -1 };
   #foreignKeys: ReadonlySet<string> = new Set();
   #hasOrphans = false;
   #garbage: Garbage | undefined;
@@ -100,8 +101,8 @@ export class ObjectAudit {
       const count = await this.#audit(owner, suspected);
       const allowedAt = environment.monotonic() + Math.max(AUDIT_PAUSE.minMs, count * AUDIT_PAUSE.perObjectMs);
       const isCalm = !hasReason && this.problem === '' && !this.#hasOrphans;
-      const pauseMs = isCalm ? Math.min(2 * last.pauseMs, SWEEP_PAUSE.maxMs) : SWEEP_PAUSE.minMs;
-      this.#schedule = { allowedAt, dueAt: allowedAt + pauseMs, pauseMs, start };
+      const calmAudits = isCalm ? last.calmAudits + 1 : 0;
+      this.#schedule = { allowedAt, dueAt: allowedAt + backoffMs(SWEEP_PAUSE, calmAudits), calmAudits, start };
     }
     if (this.#garbage !== undefined) await this.#collect(owner, this.#garbage);
   }

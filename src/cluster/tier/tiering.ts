@@ -3,6 +3,7 @@
  * leader removes the objects of deleted topics. It hands those partitions over if its store is not the cluster's.
  * Without such topics it has no timer.
  */
+import { type Backoff, backoffMs } from '../../concurrency/backoff.js';
 import { NO_CLIENT } from '../../concurrency/change-origin.js';
 import type { Environment, Timer } from '../../system/environment.js';
 import { invariant, VarveError } from '../../errors/errors.js';
@@ -30,7 +31,7 @@ const PARALLEL_STEPS = 4;
 /** Local retention rolls a segment no more often than this, or a producer of old timestamps would get an object for each second. */
 const MIN_ROLL_MS = 10_000;
 const REPORTED_KEYS = 10;
-const MAX_RETRY_MS = 16_000;
+const BACKOFF: Backoff = { minMs: TICK_MS / 4, maxMs: 16_000 };
 const MAX_CACHE_BYTES = 256 * 1024 * 1024;
 /** The share of the node's memory limit that the cache may take. */
 const CACHE_SHARE = 1 / 8;
@@ -262,7 +263,7 @@ export class Tiering implements TierHost {
    */
   #sweepOf(topicId: string, owner: string): Job {
     const prefix = topicPrefix(topicId, owner);
-    let pauseMs = SWEEP_PAUSE.minMs / 2;
+    let sweeps = 0;
     return new Job(prefix, async () => {
       const objects = await this.#store.list(prefix);
       if (objects.length > 0) {
@@ -274,8 +275,7 @@ export class Tiering implements TierHost {
         const details = { partition: prefix, topic: state.nameOfDeleted(topicId), objects: objects.length, bytes };
         this.event('info', 'data-deleted', { reason: 'collection', ...details });
       }
-      pauseMs = Math.min(2 * pauseMs, SWEEP_PAUSE.maxMs);
-      return pauseMs;
+      return backoffMs(SWEEP_PAUSE, sweeps++);
     });
   }
 
@@ -313,7 +313,7 @@ export class Tiering implements TierHost {
         if ((++job.failures & (job.failures - 1)) === 0)
           this.#parts.event('warn', 'tier-failed', { partition: job.name, code: error.code, message: error.message });
       }
-      return Math.min(MAX_RETRY_MS, (TICK_MS / 4) * 2 ** job.failures);
+      return backoffMs(BACKOFF, job.failures);
     }
   }
 }

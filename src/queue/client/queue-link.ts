@@ -1,4 +1,5 @@
 /** Carries a client's calls (contract/client-calls.ts) to a node that can answer them, and repeats them through elections. */
+import { isNotServed } from '../../errors/channel-errors.js';
 import { ClusterClient, type ClientRuntime } from '../../client/cluster-client.js';
 import type { NodeLink } from '../../client/node-link.js';
 import type { ClientOptions } from '../../client/options.js';
@@ -99,11 +100,11 @@ export class QueueLink {
     try {
       return responseOf(await link.request(FrameType.ChannelCall, [CLIENT_CHANNEL, crcOf(bytes)], attemptMs, [bytes]));
     } catch (error) {
-      const { code, message } = error as VarveError;
+      const { code } = error as VarveError;
       // Closing a silent connection tells its node to drop what it holds, and sends the other calls on it elsewhere too.
       if ((code === 'TIMEOUT' || code === 'OUTCOME_UNKNOWN') && connection?.bytesIn === bytesIn)
         connection?.destroy(new VarveError('CONNECTION_LOST', `${link.address} has not answered`));
-      if (code !== 'CONNECTION_LOST' || !message.includes('is not served')) throw error;
+      if (!isNotServed(error as VarveError)) throw error;
       const advice = 'run it with "varve node", or give it queueMachines() and call openQueues(node)';
       throw new VarveError(code, `${link.address} serves no queues: ${advice}`, { cause: error });
     }

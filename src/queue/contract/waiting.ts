@@ -1,11 +1,11 @@
 /** Waits that use the node's clock, and end when the engine closes. */
 import { setMaxListeners } from 'node:events';
+import { backoffMs, CALL_BACKOFF } from '../../concurrency/backoff.js';
 import { type AbortOptions, type Environment, isTransient, retry, unlessAborted, VarveError } from '../../main.js';
 import { FilterScans } from './filter-scans.js';
 
 /** The default retry timeout, which matches the time that a session waits for a leader. */
 const TIMEOUT_MS = 30_000;
-const RETRY_MS = { min: 5, max: 250 };
 
 /** A signal that wakes its waiters. They resume in a later microtask, so a state machine's `apply` may fire it. */
 export class Signal {
@@ -73,7 +73,7 @@ export class Lifetime {
 
   /** Exponential backoff before a retry. */
   pause(failures: number): Promise<void> {
-    return this.wait(Math.min(RETRY_MS.max, RETRY_MS.min * 2 ** failures));
+    return this.wait(backoffMs(CALL_BACKOFF, failures));
   }
 
   /** Retries an idempotent call. @throws VarveError CLOSED; OUTCOME_UNKNOWN after 30 s */

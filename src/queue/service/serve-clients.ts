@@ -2,6 +2,7 @@
  * Answers queue clients on a node: see contract/client-calls.ts. A node whose program has opened the engine serves them at once. A node of
  * `varve node` without a listener opens it when the cluster has queues, or when a client declares the first.
  */
+import { isNotServed } from '../../errors/channel-errors.js';
 import { FEATURES, supports } from '../../conventions/features.js';
 import { invalid } from '../../errors/arguments.js';
 import { type Node, VarveError } from '../../main.js';
@@ -172,7 +173,7 @@ class ClientService {
         .channel(CLIENT_CHANNEL)
         .request(id, null)
         .catch((cause: VarveError) => {
-          if (!cause.message.includes('is not served')) throw cause;
+          if (!isNotServed(cause)) throw cause;
           const advice = 'run it with "varve node", or give it queueMachines() and call openQueues(node)';
           throw new VarveError('INVALID_CONFIG', `${why} cannot hold any: ${advice}`, { cause });
         });
