@@ -55,10 +55,12 @@ describe('the addons of a release', () => {
 });
 
 describe('the version of a release', () => {
+  const BREAKS = 'test/compatibility/intended-breaks.mjs';
   const files = {
     'package.json': '{"version":"1.2.0"}',
     'package-lock.json': '{"version":"1.2.0"}',
-    'CHANGELOG.md': '# Changelog\n\n## 1.2.0\n\n## 1.1.0\n',
+    'CHANGELOG.md': '# Changelog\n\n## 1.2.0\n\n--old is gone.\n\n## 1.1.0\n\n--older is gone.\n',
+    [BREAKS]: "export const INTENDED_BREAKS = { '--old': [] };",
   };
 
   function check(changes, commands) {
@@ -77,6 +79,7 @@ describe('the version of a release', () => {
     ['notes.txt is not committed', {}, 'touch notes.txt'],
     ['package-lock.json has the version 1.1.0', { 'package-lock.json': '{"version":"1.1.0"}' }, ''],
     ['begins with the section "Unreleased"', { 'CHANGELOG.md': '## Unreleased\n\n## 1.2.0\n' }, ''],
+    ['intended break "--older"', { [BREAKS]: "export const INTENDED_BREAKS = { '--older': [] };" }, ''],
     ['has the tag v1.3.0, but the version 1.2.0', {}, 'git tag v1.3.0'],
     ['v1.2.0 is another commit', {}, 'git tag v1.2.0; commit next'],
   ])('is refused: %s', (message, changes, commands) => {

@@ -96,7 +96,8 @@ const SET_UP = [
   {
     name: 'version',
     tiers: ['release'],
-    about: 'everything is committed, and the version agrees with the lock file, the changelog and the tags',
+    about:
+      'everything is committed, the version agrees with the lock file, the changelog and the tags, and each intended break has its upgrade step',
     run: 'node scripts/release-version.mjs',
   },
   {

@@ -18,17 +18,16 @@ const INTERNAL = new Set([
   'new broker:BrokerConnection',
   // Only `table.streams` constructs this.
   'new table:TableStreams',
-  // Only the simulator implements this, and no function of the package takes one.
-  'torture:TrialClient{}',
 ]);
+
+/** Interfaces that only Varve implements, as their docstrings say. Like classes, they may gain members. */
+const NOT_IMPLEMENTED = new Set(['torture:TrialClient']);
 
 /**
  * @param entryPoints specifier → path of its declaration file
- * @param releases for each release, `isPinned` says whether it exports a name; a type that is exported only since then is still spelled
- *   out. Its `publicMembers` are described in full, even if they have been marked internal since
- * @returns the facts for each release
+ * @param isPinned whether the release exports a name; a type that is exported only since then is still spelled out
  */
-export function declaredTypes(root, entryPoints, scratch, releases) {
+export function declaredTypes(root, entryPoints, scratch, isPinned) {
   const config = join(scratch, 'tsconfig.json');
   const typeRoots = [join(root, 'node_modules/@types')];
   const compilerOptions = { strict: true, module: 'nodenext', lib: ['es2023'], types: ['node'], typeRoots };
@@ -44,13 +43,10 @@ export function declaredTypes(root, entryPoints, scratch, releases) {
       })),
     );
     const folders = [join(root, 'dist'), scratch].map((folder) => folder.toLowerCase());
-    return releases.map(({ isPinned, publicMembers }) =>
-      flatten(
-        checker,
-        exported.filter(({ name }) => isPinned(name)),
-        folders,
-        publicMembers,
-      ),
+    return flatten(
+      checker,
+      exported.filter(({ name }) => isPinned(name)),
+      folders,
     );
   } finally {
     api.close();
@@ -81,7 +77,7 @@ function ancestorsOf(type) {
   return (type.isIntersectionType() ? type.getTypes() : bases).flatMap((part) => [part, ...ancestorsOf(part)]);
 }
 
-function flatten(checker, exported, folders, publicMembers) {
+function flatten(checker, exported, folders) {
   const facts = new Set();
   const names = new Map(exported.toReversed().map(({ symbol, name }) => [symbol.id, name]));
   const isOurs = (symbol) =>
@@ -127,9 +123,10 @@ function flatten(checker, exported, folders, publicMembers) {
     }
   }
 
-  /** A program can implement any object type but a class, so a new required member, even an internal one, changes a "requires" fact. */
+  /** A program can implement an object type, so a new required member, even an internal one, changes a "requires" fact. */
   function requiredMembers(path, type) {
-    if (type.getSymbol()?.flags & SymbolFlags.Class || path.startsWith('http:') || INTERNAL.has(`${path}{}`)) return;
+    if (type.getSymbol()?.flags & SymbolFlags.Class || path.startsWith('http:')) return;
+    if (NOT_IMPLEMENTED.has(path)) return void facts.add(`${path}{} requires {}`);
     const required = checker
       .getPropertiesOfType(type)
       .filter((each) => !(each.flags & SymbolFlags.Optional) && (each.declarations.length === 0 || isOurs(each)));
@@ -145,10 +142,9 @@ function flatten(checker, exported, folders, publicMembers) {
       const { name, declarations } = member;
       if (name === 'prototype' || name.includes('#') || INTERNAL.has(`${path}.${nameOf(member)}`)) return false;
       if (declarations.length === 0) return true;
-      if (!isOurs(member)) return false;
-      // Internal members ship in the types too, so their names are pinned, though not their types.
+      if (!isOurs(member) || isInternal(member)) return false;
       if (/^[\w:]+$/.test(path)) facts.add(`${path} has ${nameOf(member)}`);
-      return !isInternal(member) || publicMembers.has(`${path}.${nameOf(member)}`);
+      return true;
     });
     for (const [i, each] of typesOf(visible).entries()) describe(`${path}.${nameOf(visible[i])}`, each, parents);
     for (const { valueType } of checker.getIndexInfosOfType(type)) describe(`${path}[]`, valueType, parents);

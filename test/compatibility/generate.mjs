@@ -60,7 +60,7 @@ async function writeData(name, folder) {
 async function generate(name, folder) {
   if (name === 'surface') {
     const { SETTINGS } = loadPackage(release, './dist/src/cli/settings.js');
-    const facts = { ...(await describeSurface(release, SETTINGS, folder)), type: describeTypes(release, folder)[0] };
+    const facts = { ...(await describeSurface(release, SETTINGS, folder)), type: describeTypes(release, folder) };
     writeFileSync(join(FIXTURES, RELEASE, 'surface.txt.gz'), gzipSync(Object.values(facts).flat().join('\n')));
     return;
   }

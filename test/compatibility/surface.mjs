@@ -43,26 +43,12 @@ export async function describeSurface(root, settings, scratch, run) {
 
 /**
  * The package's types, and the routes and fields of the JSON API.
- * @param releases the facts of each release to compare with; omitted when a release itself is described
- * @returns the facts for each release
+ * @param pinned the facts of the release to compare with; omitted when a release itself is described
  */
-export function describeTypes(root, scratch, releases = [undefined]) {
+export function describeTypes(root, scratch, pinned) {
   const files = [...entryPoints(root), ['varve/http', join(root, 'dist/src/http/api/contract.d.ts')]];
-  const isPinnedBy = (pinned) => (name) =>
-    pinned?.has(`type ${name}`) ?? (!name.startsWith('http:') || name === 'http:Routes');
-  const views = releases.map((pinned) => ({
-    isPinned: isPinnedBy(pinned),
-    publicMembers: memberPathsOf(pinned ?? []),
-  }));
-  const described = declaredTypes(root, Object.fromEntries(files), scratch, views);
-  return described.map((facts) => labelled('type', facts));
-}
-
-/** The paths of the members whose types these facts describe, such as `Log.truncate`. */
-function memberPathsOf(facts) {
-  const pathsIn = (fact) =>
-    Array.from(fact.matchAll(/\.\w+/g), (match) => fact.slice('type '.length, match.index + match[0].length));
-  return new Set([...facts].filter((fact) => fact.startsWith('type ')).flatMap(pathsIn));
+  const isPinned = (name) => pinned?.has(`type ${name}`) ?? (!name.startsWith('http:') || name === 'http:Routes');
+  return labelled('type', declaredTypes(root, Object.fromEntries(files), scratch, isPinned));
 }
 
 /** The pinned facts that no longer hold. Requiring less than the release did is compatible. */

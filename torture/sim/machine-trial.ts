@@ -32,7 +32,7 @@ const EXPECTED: ReadonlySet<string> = new Set(['CLOSED', 'DISK_FAILED', 'DISK_FU
 /** Random numbers derived from the seed. */
 export type SeededRandom = Pick<Prng, 'next' | 'below' | 'chance' | 'pick'>;
 
-/** A simulated client's clock, network and randomness. For determinism, it must use no others. */
+/** A simulated client's clock, network and randomness. For determinism, it must use no others. Only Varve implements it. */
 export interface TrialClient<Machine extends StateMachine> {
   /** The client's number, from 1. */
   readonly number: number;

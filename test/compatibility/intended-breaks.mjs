@@ -1,0 +1,8 @@
+/**
+ * What the last release promised, and this version breaks on purpose.
+ *
+ * Each key is a name that the changelog's first section must have, in the upgrade step: `npm run release` checks that. Its value lists the
+ * beginnings of the pinned facts that no longer hold, as public-surface.test.ts prints them. A change of behavior breaks no fact.
+ * @type {Record<string, string[]>}
+ */
+export const INTENDED_BREAKS = {};
