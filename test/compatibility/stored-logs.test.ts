@@ -1,0 +1,37 @@
+// The logs that the releases have written replay as they did then: with the same answers, to the same state. replay/record.mjs made the
+// fixtures, and test/mutants/replay-mutants.mjs shows that they reach every rule of replay.
+import { expect, test } from 'vitest';
+import { ROOT } from './release.mjs';
+import {
+  MACHINES,
+  machineFactory,
+  Replica,
+  readStage,
+  restore,
+  STAGES,
+  snapshotOf,
+  unpack,
+} from './replay/machine-log.mjs';
+
+const decoded = ({ whole, parts }) => (parts === undefined ? unpack(whole) : parts.map((part) => unpack(part)));
+
+test.each(Object.keys(MACHINES))('the log of the %s machine replays as in each release', async (name) => {
+  const create = machineFactory(ROOT, name);
+  const replica = new Replica(create());
+  for (const { level, release } of STAGES) {
+    for (const record of readStage(release, name)) {
+      const where = `level ${level}, version ${replica.version}, offset ${replica.offset}`;
+      if (record.kind === 'state') {
+        // The formats of snapshots have changed, so both states are compared as this code stores them.
+        const pinned = await restore(create(), record.snapshot);
+        expect(decoded(snapshotOf(replica.machine)), `${record.name} (${where})`).toEqual(decoded(snapshotOf(pinned)));
+        continue;
+      }
+      const answer = replica.apply(record);
+      if (answer === undefined || answer.equals(record.answer)) continue;
+      // An answer may have gained fields.
+      const command = unpack(record.command);
+      expect({ command, answer: unpack(answer) }, where).toMatchObject({ command, answer: unpack(record.answer) });
+    }
+  }
+});
