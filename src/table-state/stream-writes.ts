@@ -19,7 +19,7 @@ export interface AppendPlan {
 
 /**
  * Plans the writes of an append, giving each record its stream's next number, and in an ordered set the next position.
- * @param hasOrders whether `ORDER_VERSION` is in effect
+ * @param hasOrders whether the rule 'appends-linked' holds
  * @returns 'conflict' if a stream is not as expected
  */
 export function planAppend(

@@ -49,6 +49,7 @@ import {
   type TrimCall,
 } from './table-calls.js';
 import { readPage, TOUCH_WORK, WORK, workOf } from './table-reads.js';
+import { follows, replayLevel } from './table-rules.js';
 import { COMMAND_BYTES, type SpaceSnapshot, ValueSpace } from './value-space.js';
 
 /** The leader's settings, which commands carry because they may differ between nodes. */
@@ -342,7 +343,8 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
     this.#work += TOUCH_WORK * (operations.length + conditions.length);
     for (const [, values] of appends) this.#work += TOUCH_WORK * (1 + values.length);
     if (!this.#allHold(conditions)) return CONDITION_FAILED;
-    const plan = planAppend(this.index, call, (value) => placeOf(value, entry), entry.version >= ORDER_VERSION);
+    const hasOrders = follows(replayLevel(entry.version), 'appends-linked');
+    const plan = planAppend(this.index, call, (value) => placeOf(value, entry), hasOrders);
     if (typeof plan === 'string') return plan === 'conflict' ? CONDITION_FAILED : plan;
     this.#work += plan.keyBytes;
     const writes = writesOf(operations, entry).concat(plan.writes);
@@ -406,7 +408,7 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
   #clear(range: Range, { offset, time, version }: Entry): Outcome {
     const [, isPartial, items] = this.#read(['scan', range, false]);
     if (items.length > 0) this.revision++;
-    if (isPartial && version >= BULK_VERSION) {
+    if (isPartial && follows(replayLevel(version), 'atomic-clears')) {
       this.continueWith(this.#clearAll(range, offset, time));
       return [items.length, false, []];
     }

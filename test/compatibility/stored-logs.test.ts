@@ -1,5 +1,7 @@
 // The logs that the releases have written replay as they did then: with the same answers, to the same state. replay/record.mjs made the
 // fixtures, and test/mutants/replay-mutants.mjs shows that they reach every rule of replay.
+import { readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { ROOT } from './release.mjs';
 import {
@@ -34,4 +36,13 @@ test.each(Object.keys(MACHINES))('the log of the %s machine replays as in each r
       expect({ command, answer: unpack(answer) }, where).toMatchObject({ command, answer: unpack(record.answer) });
     }
   }
+});
+
+test('no file of replicated state asks what the peers support', () => {
+  const files = ['controller', 'queue/shard', 'table-state'].flatMap((folder) =>
+    readdirSync(join(ROOT, 'src', folder)).map((file) => join(ROOT, 'src', folder, file)),
+  );
+  // The controller's leader checks requests with internal-topics.ts, before they reach the log.
+  const applied = files.filter((file) => file.endsWith('.ts') && !file.endsWith('internal-topics.ts'));
+  expect(applied.filter((file) => /\bsupports\(/.test(readFileSync(file, 'utf8')))).toEqual([]);
 });

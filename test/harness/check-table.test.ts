@@ -35,7 +35,7 @@ const isInRow = (text) => commands.some((command) => command.includes(text));
 test('every program among the tests is in a row', () => {
   /** These files write fixtures or pages, or are loaded by a computed name. */
   const NO_SUITES =
-    /^test\/(compatibility\/(generate|surface)|clients\/programs\/manual|migration\/(kafka|rabbitmq)|mutants\/.*)\.mjs$/;
+    /^test\/(compatibility\/(generate|surface|replay\/record)|clients\/programs\/manual|migration\/(kafka|rabbitmq)|mutants\/.*)\.mjs$/;
   const isUsed = (file) => [...sources].some(([other, text]) => other !== file && text.includes(basename(file)));
   const programs = [...sources.keys()]
     .filter((file) => /^test\/.*\.mjs$/.test(file) && !NO_SUITES.test(file))

@@ -12,6 +12,7 @@
  */
 import { textBytes } from '../contract/heap-bytes.js';
 import type { Run, SequenceArchive } from './sequence-archive.js';
+import { follows, type ShardLevel } from './shard-rules.js';
 import type { LogTime } from '../../conventions/log-time.js';
 
 const RECENT_PRODUCERS = 1024;
@@ -32,8 +33,8 @@ export interface LastRun extends Omit<Run, 'from'> {
 }
 
 export interface ProducersHost {
-  /** The version and session of the entry being applied. */
-  readonly version: number;
+  /** The rules and session of the entry being applied. */
+  readonly level: ShardLevel;
   readonly sender: number;
   readonly archive: SequenceArchive;
 }
@@ -61,12 +62,12 @@ export class Producers {
 
   /** @param highest the highest sequence seen, as returned by `search` */
   store(producer: string, sequence: number, highest: number, now: number, isUnique = false): void {
-    const { version, sender: session, archive } = this.#host;
+    const { level, sender: session, archive } = this.#host;
     const until = now + FORGET_MS;
     const lastUntil = isUnique ? now + FORGET_UNIQUE_MS : until;
     const last = this.#last(producer, now);
     const from = last === undefined ? Infinity : (last.from ?? 0);
-    if (version < 2) {
+    if (!follows(level, 'sequence-runs')) {
       this.#setLast(producer, { sequence, until }, now);
     } else if (sequence <= highest) {
       archive.add(this.#queue, producer, { from: sequence, sequence, until });
@@ -78,7 +79,7 @@ export class Producers {
   }
 
   refuse(producer: string, sequence: number, now: number): void {
-    if (this.#host.version < 2) return;
+    if (!follows(this.#host.level, 'refused-sequences-recorded')) return;
     const highest = this.search(producer, sequence, now);
     if (highest === 'stored' || sequence <= highest) return;
     this.#begin(producer, { sequence, until: now + FORGET_MS, from: Infinity, session: this.#host.sender }, now);
@@ -121,7 +122,7 @@ export class Producers {
       for (const [each, oldest] of recent) {
         if (oldest.until > now && recent.size < RECENT_PRODUCERS) break;
         this.#remove(each);
-        if (oldest.until > now && this.#host.version >= 2) this.#archive(each, oldest, now);
+        if (oldest.until > now && follows(this.#host.level, 'producers-archived')) this.#archive(each, oldest, now);
       }
     }
     recent.set(producer, run);

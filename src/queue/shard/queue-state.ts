@@ -17,6 +17,7 @@ import { heapBytes, textBytes } from '../contract/heap-bytes.js';
 import { SequenceMap } from '../contract/sequence-map.js';
 import type { DeadLetterReason, Queue, QueueAdjustment, QueueSettings, RemoteClient } from '../contract/types.js';
 import { type LogTime, logTime } from '../../conventions/log-time.js';
+import { follows } from './shard-rules.js';
 import type { StoredStats } from './stored-stats.js';
 
 /** How many messages delivery may skip because their group is busy. */
@@ -232,7 +233,8 @@ export class QueueState implements HeapItem {
 
   /** When the queue is to be deleted for lack of use. */
   get unusedAt(): number {
-    const isUsed = this.consumers.length > 0 || (this.holds.size > 0 && this.#host.version >= 5);
+    const isHeld = this.holds.size > 0 && follows(this.#host.level, 'deliveries-prevent-expiry');
+    const isUsed = this.consumers.length > 0 || isHeld;
     const { usedAt, deleteAt = Infinity } = this.counters;
     return isUsed ? Infinity : Math.min(deleteAt, usedAt + (this.#settings.expiresMs ?? Infinity));
   }
@@ -321,7 +323,9 @@ export class QueueState implements HeapItem {
 
   addConsumer(consumer: Consumer): void {
     const { consumers } = this;
-    const isRanked = !this.#settings.singleActiveConsumer || (consumer.isSingle && this.#host.version >= 2);
+    const isRanked =
+      !this.#settings.singleActiveConsumer ||
+      (consumer.isSingle && follows(this.#host.level, 'single-consumers-ranked'));
     const at = isRanked ? consumers.findIndex((c) => c.priority < consumer.priority) : -1;
     consumers.splice(at < 0 ? consumers.length : at, 0, consumer);
     if (this.counters.deleteAt !== undefined) this.counters.deleteAt = undefined;
@@ -450,7 +454,7 @@ export class QueueState implements HeapItem {
     invariant(wasHeld, 'a delivery is settled once');
     this.#host.countHold(hold, -1);
     if (hold.isHandedOver) this.#handedOverCount--;
-    if (this.#host.version >= 5) this.counters.usedAt = now;
+    if (follows(this.#host.level, 'settling-postpones-expiry')) this.counters.usedAt = now;
     const consumer = this.#host.consumerOf(hold);
     if (consumer !== undefined) consumer.held--;
     invariant(consumer === undefined || consumer.held >= 0, 'a consumer settles only what it was given');
@@ -534,7 +538,7 @@ export class QueueState implements HeapItem {
    */
   #laneToDropFrom(): MessageList {
     const lanes = this.lanes.filter((lane) => lane.length > 0);
-    if (this.#host.version < 6 || this.#settings.dropsByPriority) return lanes.at(-1)!;
+    if (!follows(this.#host.level, 'oldest-dropped') || this.#settings.dropsByPriority) return lanes.at(-1)!;
     return lanes.reduce((oldest, lane) => (lane.first!.seq < oldest.first!.seq ? lane : oldest));
   }
 
@@ -552,9 +556,9 @@ export class QueueState implements HeapItem {
     this.counters.excess = count + bodySize > 0 ? { count, bodySize } : undefined;
   }
 
-  /** The limit on work per log entry, which applies from shard version 3 on. */
+  /** The limit on work per log entry. */
   get #itemsPerEntry(): number {
-    return this.#host.version < 3 ? Infinity : this.#timerItems;
+    return follows(this.#host.level, 'drops-limited') ? this.#timerItems : Infinity;
   }
 
   get #timerItems(): number {

@@ -10,14 +10,7 @@ import type { Queue, QueueAdjustment, QueueSettings, RemoteClient } from '../con
 import type { WallTime } from '../../conventions/log-time.js';
 import type { StoredStats } from './stored-stats.js';
 
-/**
- * Version 2 added `refuse`, `defer`, `retry`, `adjust`, `yield`, `resume`, the outcome 'postpone', the last arguments of `move` and
- * `declare`, priorities among single active consumers, and the rules of producers.ts. Version 3 added `forget`, `quota` and the
- * argument of `relocate`, and limits the work of one entry. Version 4 limits the work of one millisecond instead, and moves the waiting
- * dead letters of a deleted queue in steps. Version 5 added `takeOver`, `adopt`, the outcome 'interrupted', remote clients and the last
- * arguments of `cancel` and `delete`, and keeps a queue from expiring while it has unsettled deliveries. In version 6, a full
- * queue drops its oldest message, where earlier versions drop from the highest priority.
- */
+/** shard-rules.ts says how the versions differ. */
 export const SHARD_VERSION = 6;
 /** The most shards. A queue's id modulo this value is the index of its shard. */
 export const MAX_SHARDS = 256;

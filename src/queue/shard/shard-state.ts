@@ -41,6 +41,7 @@ import {
   type ShardCommand,
   type ShardErrorCode,
 } from './shard-commands.js';
+import { follows, replayLevel, type ShardLevel } from './shard-rules.js';
 import { type WorkerCommand, type WorkerSession, WorkerSessions, type WorkerStep } from './worker-sessions.js';
 
 /**
@@ -105,8 +106,8 @@ export class ShardState implements QueueHost {
   /** The ids of changed queues whose filtered consumers have yet to be signalled. Not replicated. */
   readonly toScan = new Set<number>();
   readonly archive = new SequenceArchive();
-  /** The version and session of the command being applied. */
-  version = 1;
+  /** The rules and session of the command being applied. */
+  level: ShardLevel = replayLevel(1);
   sender = 0;
   readonly #byName = new Map<string, QueueState>();
   /** The time of the entry that is being applied. */
@@ -209,8 +210,9 @@ export class ShardState implements QueueHost {
     move: ([, queues, envelope, letter, needsQueue, withinLimits], session, entry) => {
       const publication = publicationOf(session, queues, envelope, entry);
       if (publication === undefined) return false;
-      if (entry.version >= 2 && needsQueue && !queues.some((id) => this.queues.has(id))) return 'UNKNOWN_QUEUE';
-      const isLimited = entry.version >= 2 && withinLimits === true;
+      const isUnroutable = needsQueue && !queues.some((id) => this.queues.has(id));
+      if (isUnroutable && follows(this.level, 'moves-need-a-queue')) return 'UNKNOWN_QUEUE';
+      const isLimited = withinLimits === true && follows(this.level, 'moves-within-limits');
       const isFull = (id: number): boolean => this.queues.get(id)?.lacksRoom(1, publication.bodySize) === true;
       if (isLimited && needsQueue && queues.some(isFull) && !this.outbox.has(letter)) return 'QUEUE_FULL';
       if (this.outbox.admit(letter)) this.#publish(publication, !isLimited || needsQueue === true);
@@ -321,10 +323,12 @@ export class ShardState implements QueueHost {
 
   #begin({ time, version }: Entry): void {
     this.#now = time;
-    this.version = version;
-    if (version >= 4 && time === this.workAt) return;
+    this.level = replayLevel(version);
+    if (follows(this.level, 'work-limited-per-ms')) {
+      if (time === this.workAt) return;
+      this.workAt = time;
+    }
     this.work = 0;
-    if (version >= 4) this.workAt = time;
   }
 
   wake(entry: Entry): void {
@@ -409,11 +413,12 @@ export class ShardState implements QueueHost {
   }
 
   get #isSpent(): boolean {
-    return this.version === 3 ? this.work >= WAKE_WORK.max : this.workLeft === 0;
+    if (follows(this.level, 'work-limited-per-ms')) return this.workLeft === 0;
+    return follows(this.level, 'work-limited-per-entry') && this.work >= WAKE_WORK.max;
   }
 
   get workLeft(): number {
-    return this.version < 4 ? Infinity : Math.max(0, WAKE_WORK.perMs - this.work);
+    return follows(this.level, 'work-limited-per-ms') ? Math.max(0, WAKE_WORK.perMs - this.work) : Infinity;
   }
 
   /** Returns the session with this id, creating it if necessary. */
@@ -600,8 +605,7 @@ export class ShardState implements QueueHost {
       const letter = letters.shift()!;
       this.outbox.add(queue, letter, reasonOf(letter));
     }
-    // Earlier versions do not count this work, and counting it would postpone their timers.
-    if (this.version >= 4) this.work += count;
+    if (follows(this.level, 'leftovers-are-work')) this.work += count;
     if (letters.length === 0) this.leftovers.delete(id);
     else this.restUntil = this.#now + 1;
   }
