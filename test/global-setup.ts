@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { buildRelease, CROWDING_RELEASE, RELEASE } from './compatibility/release.mjs';
+import { buildRelease } from './compatibility/release.mjs';
 
 const root = join(import.meta.dirname, '..');
 export const SOURCE_FOLDERS = JSON.parse(readFileSync(join(root, 'tsconfig.json'), 'utf8')).include;
@@ -57,6 +57,6 @@ export function setup(project) {
   compileFor(project.vitest.state.getPaths());
   // Test files run side by side, and would each build the release into the same folder. A build would also take the CPU
   // from the clusters of the other tests.
-  if (process.env.UPGRADE) for (const commit of [RELEASE, CROWDING_RELEASE]) buildRelease(commit);
+  if (process.env.UPGRADE) buildRelease();
   project.onTestsRerun((specifications) => compileFor(specifications.map(({ moduleId }) => moduleId)));
 }

@@ -78,12 +78,3 @@ test('a long name survives create, produce, commit, restart, inspect, backup, re
   await cluster.startNode(1);
   await until('its directory is gone', () => directories().length === 1);
 });
-
-test('a long name needs feature level 4', async () => {
-  const cluster = await startCluster(1, { featureLevel: 3 });
-  const admin = adminOf(cluster.node(1));
-  await admin.createTopic(SHORT);
-  await expect(admin.createTopic(SECOND)).rejects.toMatchObject({ code: 'UNSUPPORTED_VERSION' });
-  await cluster.stopNode(1);
-  await expect(cluster.startNode(1, { topics: [{ name: SECOND }] })).rejects.toThrow('needs feature level 4');
-});

@@ -7,6 +7,7 @@ import { formatAddress, type HostAndPort, parseAddress } from '../input/address.
 import { argument } from '../input/argument.js';
 import { parseDuration } from '../input/values.js';
 import { dial } from '../rpc/dial.js';
+import { checkNodeBuild } from '../rpc/minimum-level.js';
 import { FrameType } from '../rpc/protocol.js';
 import type { TlsOptions } from '../rpc/tls-credentials.js';
 import { clientTransport } from '../rpc/tls-transport.js';
@@ -112,6 +113,7 @@ async function fetchStatus(
     handshake: { kind: 'client', channel: 'client', clusterId, nodeId: 0, directoryId: '', incarnation: '' },
     transport: clientTransport(tls),
     timeoutMs: TIMEOUT_MS,
+    onOpen: ({ peer }) => checkNodeBuild(formatAddress({ host, port }), peer),
   });
   try {
     return await wholeStatus((header) => {

@@ -10,6 +10,7 @@ import { VarveError } from '../errors/errors.js';
 import { formatAddress } from '../input/address.js';
 import type { Connection, Reply } from '../rpc/connection.js';
 import { checkPeer, dial } from '../rpc/dial.js';
+import { checkNodeBuild } from '../rpc/minimum-level.js';
 import type { Handshake } from '../rpc/handshake.js';
 import { FrameType } from '../rpc/protocol.js';
 import { clientTransport } from '../rpc/tls-transport.js';
@@ -200,6 +201,7 @@ export class NodeLink {
         onOpen: ({ peer }) => {
           // Another link may have pinned the cluster id since this handshake was sent.
           checkPeer(this.address, peer, handshake.clusterId);
+          checkNodeBuild(this.address, peer);
           handshake.clusterId = peer.clusterId;
           this.#peerId = peer.nodeId;
           this.#featureLevel = peer.featureLevel ?? 0;

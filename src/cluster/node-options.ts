@@ -9,7 +9,7 @@ import { checkTokenOptions, type TokenOptions } from '../access/token-options.js
 import { MAX_QUEUE_SHARDS } from '../controller/internal-topics.js';
 import type { FlushMode } from '../disk/disk.js';
 import { VarveError } from '../errors/errors.js';
-import { FEATURE_LEVEL, supports } from '../conventions/features.js';
+import { FEATURE_LEVEL } from '../conventions/features.js';
 import { isWildcard, sameAddress } from '../input/address.js';
 import type { LogOptions, StoreOptions } from '../log/options.js';
 import { resolveLogOptions, resolveStoreOptions } from '../log/resolved-options.js';
@@ -23,7 +23,6 @@ import { CLUSTER_ID_PATTERN } from '../store/recovery/data-directory.js';
 import {
   CONTROLLER_TOPIC,
   isInternalTopic,
-  isLongTopic,
   isTopicName,
   MAX_TOPIC_LENGTH,
   POSITIONS_TOPIC,
@@ -138,9 +137,10 @@ export interface NodeOptions {
   /** A follower is in sync while it has caught up with its leader within this time (Kafka's `replica.lag.time.max.ms`). Default 30,000. */
   readonly replicaLagMs?: number;
   /**
-   * The feature level that this node announces, from 1 on. Default: the highest that it supports. A lower level holds the cluster
+   * The feature level that this node announces. Default: the highest that it supports. A lower level holds the cluster
    * back, so that an upgrade can be reverted; commands that need a higher one are refused. `Admin.raiseFeatureLevel`
    * overrides it, also after a restart. Otherwise a node below the cluster's current level stops following topic changes.
+   * A level below 12 counts as 12 on a new node, or after such an override. Any other node refuses to start with it.
    */
   readonly featureLevel?: number;
   /** Bytes in flight to one follower of one partition. Default 8 MiB. */
@@ -338,15 +338,6 @@ const RULES: Readonly<
   'an election outlasts several heartbeats': ({ electionMs, heartbeatMs }) =>
     electionMs < 5 * heartbeatMs &&
     `electionMs ${electionMs} must be at least 5 × heartbeatMs ${heartbeatMs}, or a late heartbeat starts an election`,
-
-  'long topic names are supported': ({ topics, featureLevel = FEATURE_LEVEL }) => {
-    const long = topics.find(({ name }) => isLongTopic(name));
-    return (
-      long !== undefined &&
-      !supports(featureLevel, 'long-topic-names') &&
-      `topic ${long.name}: a name of over 200 characters needs feature level 4`
-    );
-  },
 
   'tiered topics have an object store': ({ topics }, { objectStore }) => {
     const tiered = topics.find(({ partitionSettings = {} }) => isTiered(partitionSettings));

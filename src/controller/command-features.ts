@@ -84,7 +84,7 @@ export function featureOfSetting(name: string): Feature {
   return Object.hasOwn(features, name) ? features[name]! : 'dynamic-topics';
 }
 
-function isLevelCommand(command: ControllerCommand): command is LevelCommand {
+export function isLevelCommand(command: ControllerCommand): command is LevelCommand {
   return command.type.startsWith('begin-level-');
 }
 

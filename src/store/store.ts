@@ -93,6 +93,11 @@ export function readOwner(path: string): Promise<DirectoryMeta | undefined> {
   return readMeta({ readFile: (name) => readIfPresent(join(root, name)) }, root);
 }
 
+/** Reads a side file without opening the store; undefined if it or the directory is missing. @throws VarveError DISK_FAILED */
+export function readSideFile(path: string, name: string): Promise<Buffer | undefined> {
+  return readIfPresent(join(rootOf(path), name));
+}
+
 async function readIfPresent(file: string): Promise<Buffer | undefined> {
   try {
     return await readFile(file);

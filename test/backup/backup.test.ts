@@ -216,14 +216,14 @@ describe('changes during the backup', () => {
     expect(values(await consume(restored, 'gone'))).toEqual(['y']);
   });
 
-  test.each([4, 5])('compaction between two reads loses no key, at feature level %i', async (featureLevel) => {
-    const original = await smallCluster(1, { featureLevel, topics: [{ name: 'events', cleanup: 'compact' }] });
+  test('compaction between two reads loses no key', async () => {
+    const original = await smallCluster(1, { topics: [{ name: 'events', cleanup: 'compact' }] });
     const node = original.node(1);
     const keyed = (value) => Array.from({ length: 5 }, (_, key) => ({ topic: 'events', key: `${key}`, value }));
     const [first] = await produce(node, keyed(Buffer.alloc(900_000, 'x')));
     beforeRead('events', () => produce(node, keyed('new')).then(() => original.replicas()[0]!.log.compact()), first);
     const { directory, manifest } = await backUp(original);
-    expect(manifest.isConsistent).toBe(featureLevel === 5);
+    expect(manifest.isConsistent).toBe(true);
     const restored = await restore(directory);
     const latest = new Map(
       (await consume(restored.node(1), 'events')).map(({ key, value }) => [key, value!.slice(0, 3)]),

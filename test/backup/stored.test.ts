@@ -86,32 +86,28 @@ test('a new cluster with the same cluster and topic names reuses no data from th
   expect(await restored(url, 'events')).toEqual(await consume(anew.node(1), 'events'));
 });
 
-test.each([6, 7])(
-  'pruning keeps the last backup of a lost cluster at level %i until it is named',
-  async (featureLevel) => {
-    const { url, backUp } = newStore();
-    const ids: string[] = [];
-    for (const count of [1, 3]) {
-      const cluster = await smallCluster(1, { featureLevel });
-      await until('the level has begun', () => cluster.node(1).cluster.view.featureLevel === featureLevel);
-      // The second cluster's logs are longer, so only its identity or its contents give it away.
-      for (let i = 0; i < count; i++) await fill(cluster, 1, KIB);
-      for (const _ of [1, 2]) {
-        const { id, clusterIdentity } = await backUp(cluster);
-        expect(clusterIdentity !== undefined).toBe(featureLevel === 7);
-        ids.push(id);
-      }
+test('pruning keeps the last backup of a lost cluster until it is named', async () => {
+  const { url, backUp } = newStore();
+  const ids: string[] = [];
+  for (const count of [1, 3]) {
+    const cluster = await smallCluster(1);
+    // The second cluster's logs are longer, so only its identity or its contents give it away.
+    for (let i = 0; i < count; i++) await fill(cluster, 1, KIB);
+    for (const _ of [1, 2]) {
+      const { id, clusterIdentity } = await backUp(cluster);
+      expect(clusterIdentity).toBeDefined();
+      ids.push(id);
     }
-    const prune = (...flags: string[]) => varve('backup', 'prune', url, '--keep', '1', '--json', ...flags);
-    expect((await prune('--delete', 'x')).stderr).toContain('no complete backup "x"');
-    const { stdout, stderr } = await prune();
-    expect(JSON.parse(stdout)).toMatchObject({ deleted: [ids[0], ids[2]], spared: [ids[1]] });
-    expect(stderr).toContain(`--delete ${ids[1]}`);
-    await verifyBackup(url, { backup: ids[1] });
-    expect(JSON.parse((await prune('--delete', ids[1])).stdout)).toMatchObject({ deleted: [ids[1]], spared: [] });
-    await verifyBackup(url);
-  },
-);
+  }
+  const prune = (...flags: string[]) => varve('backup', 'prune', url, '--keep', '1', '--json', ...flags);
+  expect((await prune('--delete', 'x')).stderr).toContain('no complete backup "x"');
+  const { stdout, stderr } = await prune();
+  expect(JSON.parse(stdout)).toMatchObject({ deleted: [ids[0], ids[2]], spared: [ids[1]] });
+  expect(stderr).toContain(`--delete ${ids[1]}`);
+  await verifyBackup(url, { backup: ids[1] });
+  expect(JSON.parse((await prune('--delete', ids[1])).stdout)).toMatchObject({ deleted: [ids[1]], spared: [] });
+  await verifyBackup(url);
+});
 
 test('a corrupted or missing chunk is reported, and the next backup replaces a missing one', async () => {
   const { root, store, url, backUp } = newStore();

@@ -15,9 +15,3 @@ test('cluster healing shows the setting, and pauses and resumes', async () => {
   expect((await run('--resume')).stdout).toMatch(/^self-healing is on/);
   expect(await run('--pause', '--resume')).toMatchObject({ code: 2 });
 });
-
-test('cluster healing names the feature level that it needs', async () => {
-  const cluster = await startCluster(1, { healAfterMs: 60_000, featureLevel: 6 });
-  const { code, stderr } = await varve('cluster', 'healing', '--pause', '--broker', cluster.brokers.join());
-  expect([code, stderr]).toEqual([1, expect.stringContaining('needs feature level 7')]);
-});

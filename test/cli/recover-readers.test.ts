@@ -166,28 +166,3 @@ test.each(Object.keys(RECOVERIES))('%s names the affected readers, and none skip
   expect.soft(await table.batchIf([{ key: 'new 99', revision: lostRevision }], [])).toBe(false);
   expect(await table.batchIf([{ key: 'kept 99', revision: 100 }], [])).toBeGreaterThan(lostRevision);
 });
-
-test.each(Object.keys(RECOVERIES))('%s warns that revisions repeat below feature level 9', async (how) => {
-  const cluster = await smallCluster(3, { machines, featureLevel: 8 });
-  const before = await connect(cluster);
-  await before.channel.assertQueue(TOPIC, { arguments: { 'x-queue-type': 'stream' } });
-  await write(before, ['kept']);
-  for (const topic of LOGS) await cluster.settled(topic);
-  const ends = LOGS.map((topic) => before.node.replica(topic, 0).log.end);
-  await write(before, ['lost']);
-  const lostRevision = await before.table.revision();
-  await before.close();
-  for (const { log } of before.node.replicas) await cluster.settled(log.topic, log.partition);
-  await cluster.stopAll();
-  for (const id of [1, 2, 3]) await loseTails(cluster.directoryOf(id), ends);
-
-  const { outputs, after } = await RECOVERIES[how](cluster);
-  for (const { stdout } of outputs) {
-    expect(stdout).toContain('sessions-0: below feature level 9, this table uses the revisions of lost writes again');
-    expect(stdout).not.toContain('OFFSET_OUT_OF_RANGE');
-    expect(stdout).toContain('New offsets in your topics begin 1,000,000,000 higher');
-  }
-  await write(after, ['new']);
-  expect(await after.table.revision()).toBe(lostRevision);
-  expect((await adminOf(after.node).listOffsets(TOPIC, 0, 'latest')).offset).toBe(1_000_000_002);
-});

@@ -3,6 +3,7 @@
  * like a healthy cluster, unless a test intercepts requests (`intercept`), moves leaders or kills nodes.
  */
 import { systemEnvironment, type Timer } from '../../src/system/environment.js';
+import { FEATURE_LEVEL } from '../../src/conventions/features.js';
 import { VarveError } from '../../src/errors/errors.js';
 import {
   baseOffsetAt,
@@ -26,6 +27,7 @@ import type {
 import { FrameType } from '../../src/rpc/protocol.js';
 import { SimulatedHost } from '../cluster/simulated-host.js';
 import { closing } from './clients.js';
+import { FakeReads } from './fake-reads.js';
 
 export interface FakeRequest {
   readonly node: FakeNode;
@@ -158,18 +160,30 @@ export class FakeCluster {
       port: 0,
       transport: this.runtime?.transport,
       connection: { environment: this.#environment },
-      identity: { clusterId: this.clusterId, nodeId: id, directoryId: '00', incarnation: '00' },
+      identity: {
+        clusterId: this.clusterId,
+        nodeId: id,
+        directoryId: '00',
+        incarnation: '00',
+        featureLevel: FEATURE_LEVEL,
+      },
       onConnection: (connection) => {
         node.connections.push(connection);
-        connection.onFrame = (frame) => this.#receive(node, connection, frame);
+        const reads = new FakeReads(connection);
+        connection.onFrame = (frame) => {
+          const header = unpackHeader(frame.header);
+          if (frame.type !== FrameType.FetchMany) return this.#receive(node, connection, frame, header);
+          reads.add(frame.correlationId, header, (answers, correlationId, read) =>
+            this.#receive(node, answers, { ...frame, type: FrameType.Fetch, correlationId }, read),
+          );
+        };
       },
     });
     const node = new FakeNode(id, listener);
     this.nodes.push(node);
   }
 
-  #receive(node: FakeNode, connection: Connection, frame: Frame): void {
-    const header = unpackHeader(frame.header);
+  #receive(node: FakeNode, connection: Connection, frame: Frame, header: unknown[]): void {
     const { type, correlationId, body } = frame;
     this.seen.push({ node: node.id, type, header });
     const proceed = (): void => {
@@ -214,6 +228,9 @@ export class FakeCluster {
         connection.reply(FrameType.EndOfEpochReply, correlationId, this.#led(node, topic, index).endOfEpoch(epoch));
         break;
       }
+      case FrameType.Clock:
+        connection.reply(FrameType.ClockReply, correlationId, [this.#environment.now()]);
+        break;
       case FrameType.InitProducerId:
         connection.reply(FrameType.InitProducerIdReply, correlationId, [this.#nextProducerId++]);
         break;

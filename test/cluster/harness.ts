@@ -10,6 +10,8 @@ import { Node } from '../../src/cluster/node/node.js';
 import { type NodeRuntime, systemRuntime } from '../../src/cluster/node/node-runtime.js';
 import type { NodeOptions, PeerOptions } from '../../src/cluster/node-options.js';
 import type { Replica } from '../../src/cluster/replica/replica.js';
+import { MINIMUM_LEVEL } from '../../src/conventions/features.js';
+import { CONTROLLER_TOPIC } from '../../src/conventions/topic-name.js';
 import { VarveError } from '../../src/errors/errors.js';
 import type { NodeEvent } from '../../src/diagnostics/node-event.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
@@ -291,6 +293,8 @@ export class TestCluster {
       leader = this.nodes.find(leads)?.options.nodeId ?? 0;
       return leader !== 0;
     });
+    if (topic === CONTROLLER_TOPIC)
+      await until('it takes commands', () => this.nodes.some(({ cluster }) => cluster.begunLevel >= MINIMUM_LEVEL));
     await this.#knowsAcls();
     return leader;
   }

@@ -3,8 +3,8 @@ import { createHash } from 'node:crypto';
 import { closeSync, openSync, readdirSync, statSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { BatchBuilder, createBackup, decodeRead, openStore, restoreBackup } from '../../src/main.js';
-import { adminOf, brokersOf, consume, produce } from '../backup/clients.js';
+import { createBackup, decodeRead, openStore, restoreBackup } from '../../src/main.js';
+import { brokersOf, consume, produce } from '../backup/clients.js';
 import { crashImage } from '../log/crash-image.js';
 import { sized } from '../size.js';
 import { temporaryDirectory } from '../temporary-directory.js';
@@ -12,17 +12,11 @@ import { startCluster, until } from './harness.js';
 import { followerOf, onLeader } from './partition/partitions.js';
 
 const MIB = 2 ** 20;
-/** Above the frame limit of 8 MiB that applies below feature level 5. */
+/** Above 8 MiB, the frame limit of the first releases. */
 const MAX_BYTES = sized(10, 20) * MIB;
 const LARGE = { maxBatchBytes: MAX_BYTES, segmentBytes: MIB };
 const VALUE = 'large'.repeat(MAX_BYTES / 5 - 100);
 const digest = (value: string | Buffer | null | undefined): string => createHash('md5').update(value!).digest('hex');
-
-function batchOf(value: string): Buffer {
-  const builder = new BatchBuilder();
-  builder.append(Date.now(), 'key', value);
-  return builder.finish();
-}
 
 test("a topic's largest batch is replicated, forwarded, consumed, repaired, backed up and restored", async () => {
   const topics = [{ name: 'events', offsets: 'dense', ...LARGE }];
@@ -78,20 +72,4 @@ test("a topic's largest batch survives a crash and a compaction", async () => {
   expect(await found.compact()).toMatchObject({ end: 'complete', recordsKept: 1 });
   expect((await found.read(2)).records.map(({ value }) => digest(value))).toEqual([digest(VALUE)]);
   await again.close();
-});
-
-test('batches above 4 MiB are refused while a node is below feature level 5', async () => {
-  const cluster = await startCluster(2, (id) => (id === 1 ? {} : { featureLevel: 4 }));
-  await expect(adminOf(...cluster.nodes).createTopic('large', LARGE)).rejects.toMatchObject({
-    code: 'UNSUPPORTED_VERSION',
-    message: expect.stringContaining('node 2'),
-  });
-  expect(cluster.node(1).cluster.view.maxBatchBytes).toBe(4 * MIB);
-  const { log } = cluster.node(await cluster.leader()).replica('events', 0);
-  log.reconfigure({ ...log.options, maxBatchBytes: 20 * MIB });
-  const appending = (await onLeader(cluster)).append(batchOf('x'.repeat(4 * MIB)));
-  await expect(appending).rejects.toMatchObject({
-    code: 'BATCH_TOO_LARGE',
-    message: expect.stringContaining('4194304'),
-  });
 });

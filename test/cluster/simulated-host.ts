@@ -75,6 +75,10 @@ export class SimulatedHost {
           const disk = diskOf(path);
           return readMeta(disk, path).finally(() => disk.close());
         },
+        readSideFile: (path, name) => {
+          const disk = diskOf(path);
+          return disk.readFile(name).finally(() => disk.close());
+        },
         openStore: (path, options, environment = process.environment) =>
           Store.open({ disk: diskOf(path), path, bootId: 'simulated', environment }, options),
       },

@@ -7,8 +7,6 @@ import { fileURLToPath } from 'node:url';
 import { gunzipSync } from 'node:zlib';
 
 export const RELEASE = '0377c0e6';
-/** 0.5.0, the last release that crowded partitions onto one host. */
-export const CROWDING_RELEASE = 'bd36b829';
 /** The releases whose names, embedded stores and clusters are among the fixtures. */
 export const RELEASES = [
   '606fd5a',

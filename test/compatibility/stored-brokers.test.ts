@@ -53,15 +53,13 @@ function setClock(to: number): void {
 }
 
 test.each([
-  ['6c923a3', 'killed', 4, FEATURE_LEVEL],
-  ['adf4a5a2', 'clean', 5, 5],
-  ['adf4a5a2', 'killed', FEATURE_LEVEL, FEATURE_LEVEL],
-  ['bd50aefe', 'killed', 6, FEATURE_LEVEL],
-  ['cf3264a6', 'killed', 7, FEATURE_LEVEL],
-  ['ff6b3ee6', 'killed', 8, FEATURE_LEVEL],
-  ['bd36b829', 'killed', 9, FEATURE_LEVEL],
-  ['fcf866be', 'killed', 10, FEATURE_LEVEL],
-  ['af88ea51', 'killed', 11, FEATURE_LEVEL],
+  ['adf4a5a2', 'clean', FEATURE_LEVEL, FEATURE_LEVEL],
+  ...['6c923a3', 'adf4a5a2', 'bd50aefe', 'cf3264a6', 'ff6b3ee6', 'bd36b829', 'fcf866be', 'af88ea51'].map((release) => [
+    release,
+    'killed',
+    12,
+    FEATURE_LEVEL,
+  ]),
   ['0377c0e6', 'killed', 12, FEATURE_LEVEL],
   ...sized([], ['bd50aefe', 'cf3264a6', 'ff6b3ee6', 'bd36b829', 'fcf866be', 'af88ea51', '0377c0e6']).map((release) => [
     release,
@@ -69,7 +67,6 @@ test.each([
     FEATURE_LEVEL,
     FEATURE_LEVEL,
   ]),
-  ...sized([], [4, FEATURE_LEVEL]).map((level) => ['6c923a3', 'killed', level, level]),
 ])('data of release %s (%s) is served at feature level %i, and then at %i', async (release, how, ...levels) => {
   const hasLevel5 = release !== '6c923a3';
   const folder = temporaryDirectory();

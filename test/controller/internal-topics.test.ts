@@ -31,35 +31,32 @@ async function start(options: Partial<NodeOptions> = {}, tls?: NodeOptions['tls'
   return { cluster, node, admin };
 }
 
-test.each([4, 5])(
-  'at feature level %i, only its owner can create or change an internal topic',
-  async (featureLevel) => {
-    const { cluster, node, admin } = await start({ featureLevel });
-    const client = await cluster.client(1);
-    for (const [name, machine] of Object.entries(INTERNAL)) {
-      for (const options of [{}, { machine }])
-        await expect(admin.createTopic(name, options)).rejects.toMatchObject(refusal('choose another name'));
-      await expect(node.cluster.createTopic(name, { machine: 'own' })).rejects.toMatchObject(refusal('reserved'));
-      await node.cluster.createTopic(name, { machine, properties: { shards: '1' } });
-      const { settings, isInternal } = node.cluster.view.topic(name)!;
-      expect(isInternal).toBe(true);
+test('only its owner can create or change an internal topic', async () => {
+  const { cluster, node, admin } = await start();
+  const client = await cluster.client(1);
+  for (const [name, machine] of Object.entries(INTERNAL)) {
+    for (const options of [{}, { machine }])
+      await expect(admin.createTopic(name, options)).rejects.toMatchObject(refusal('choose another name'));
+    await expect(node.cluster.createTopic(name, { machine: 'own' })).rejects.toMatchObject(refusal('reserved'));
+    await node.cluster.createTopic(name, { machine, properties: { shards: '1' } });
+    const { settings, isInternal } = node.cluster.view.topic(name)!;
+    expect(isInternal).toBe(true);
 
-      for (const anybody of [admin, node.cluster]) {
-        await expect(anybody.deleteTopic(name)).rejects.toMatchObject(refusal('cannot be deleted. To '));
-        await expect(anybody.addPartitions(name, 2)).rejects.toMatchObject(refusal('partition count'));
-        for (const change of [{ flush: 'none' }, { maxBatchBytes: 1024 }, { uncleanRecovery: 'longest-log' }] as const)
-          await expect(anybody.alterTopic(name, change)).rejects.toMatchObject(refusal(Object.keys(change)[0]!));
-      }
-      for (const properties of [{ shards: null }, { other: 'x' }])
-        await expect(admin.alterTopic(name, { properties })).rejects.toMatchObject(refusal('properties'));
-      await expect(client.produce(batchOf('x'), { topic: name })).rejects.toMatchObject(refusal('cannot write'));
-      await expect(client.connection.request(FrameType.DeleteRecords, [name, 0, 1])).rejects.toMatchObject(
-        refusal('delete its records'),
-      );
-      expect(node.cluster.view.topic(name)).toMatchObject({ settings, properties: { shards: '1' }, partitions: [{}] });
+    for (const anybody of [admin, node.cluster]) {
+      await expect(anybody.deleteTopic(name)).rejects.toMatchObject(refusal('cannot be deleted. To '));
+      await expect(anybody.addPartitions(name, 2)).rejects.toMatchObject(refusal('partition count'));
+      for (const change of [{ flush: 'none' }, { maxBatchBytes: 1024 }, { uncleanRecovery: 'longest-log' }] as const)
+        await expect(anybody.alterTopic(name, change)).rejects.toMatchObject(refusal(Object.keys(change)[0]!));
     }
-  },
-);
+    for (const properties of [{ shards: null }, { other: 'x' }])
+      await expect(admin.alterTopic(name, { properties })).rejects.toMatchObject(refusal('properties'));
+    await expect(client.produce(batchOf('x'), { topic: name })).rejects.toMatchObject(refusal('cannot write'));
+    await expect(client.connection.request(FrameType.DeleteRecords, [name, 0, 1])).rejects.toMatchObject(
+      refusal('delete its records'),
+    );
+    expect(node.cluster.view.topic(name)).toMatchObject({ settings, properties: { shards: '1' }, partitions: [{}] });
+  }
+});
 
 test("a program's own topics are not internal, whatever their names and machines", async () => {
   const { node, admin } = await start();
@@ -137,8 +134,8 @@ test('an internal topic gains replicas, has them moved, and loses them when a no
   await untilVoters(cluster, [2], name);
 });
 
-test('a topic is still internal after a restore of a backup from feature level 4', async () => {
-  const { cluster, node } = await start({ featureLevel: 4 });
+test('a topic is still internal after a restore', async () => {
+  const { cluster, node } = await start();
   await openQueues(node, { shards: 1 });
   const folder = temporaryDirectory();
   const [directory, dataDirectory] = [join(folder, 'backup'), join(folder, 'restored')];

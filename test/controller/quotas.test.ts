@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { ControllerState } from '../../src/controller/controller-state.js';
 import { checkQuotaChanges, type QuotaEntity, Quotas } from '../../src/controller/quotas.js';
-import { simulateCluster, until } from '../cluster/harness.js';
+import { simulateCluster } from '../cluster/harness.js';
 
 test("the quota that applies follows Kafka's order of precedence", () => {
   const order: QuotaEntity[] = [
@@ -56,20 +56,11 @@ test.each([
   expect(() => checkQuotaChanges([change])).toThrow(message);
 });
 
-test('quotas are refused while a node at feature level 5 may return; afterwards they reach every node and survive a restart', async () => {
-  const cluster = await simulateCluster(3, (id) => ({
-    heartbeatMs: 200,
-    electionMs: 1000,
-    ...(id === 3 && { featureLevel: 5 }),
-  }));
+test('quotas reach every node and survive a restart', async () => {
+  const cluster = await simulateCluster(3, { heartbeatMs: 200, electionMs: 1000 });
   const quota = { user: null, clientId: 'app', produceBytesPerSecond: 2 ** 40 };
-  await cluster.node(1).cluster.sync();
-  await cluster.stopNode(3);
-  await expect(cluster.node(1).quotas.change([quota])).rejects.toMatchObject({ code: 'UNSUPPORTED_VERSION' });
-  await cluster.startNode(3, { featureLevel: 6 });
-  await until('level 6 has begun', () => cluster.nodes.every((node) => node.cluster.view.featureLevel === 6));
   for (const node of cluster.nodes) await node.quotas.change([{ ...quota, maxConnections: undefined } as never]);
   await cluster.stopAll();
-  for (const id of [1, 2, 3]) await cluster.startNode(id, { featureLevel: 6 });
+  for (const id of [1, 2, 3]) await cluster.startNode(id);
   for (const node of cluster.nodes) expect(await node.quotas.list()).toStrictEqual([quota]);
 });

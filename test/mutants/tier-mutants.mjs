@@ -191,7 +191,7 @@ export const tierMutants = [
     says: 'collection goes on beside objects of another history',
     file: COLLECTION,
     changes: [['found.foreign.push(object)', 'continue']],
-    killer: { files: ['test/tier/accidents.test.ts'], test: 'at level 6' },
+    killer: { files: ['test/tier/accidents.test.ts'], test: 'later uploads without' },
   },
   {
     name: 'tier-no-start-note',

@@ -2,7 +2,7 @@
  * Generated programs call the queue engine with outdated handles, passed deadlines and batches of which only some parts apply. Each
  * answer, and what the queues hold afterwards, must be what a small model says. ANSWER_SEEDS=1..1000 chooses the seeds.
  */
-import { expect, test, vi } from 'vitest';
+import { expect, test } from 'vitest';
 import { Prng } from '../../harness/prng.js';
 import type { Delivery, Queue } from '../../src/queue/main.js';
 import { simulate } from './simulate.js';
@@ -237,28 +237,21 @@ test.each(Array.from({ length: last - first + 1 }, (_, i) => first + i))(
   (seed) => simulate(1, (cluster) => new Program(cluster, seed).run(), { queueShards: 2 }),
 );
 
-test('during an upgrade, a publish or a transaction to a deleted queue fails too, and says what to do', () =>
-  simulate(
-    1,
-    async (cluster) => {
-      const engine = cluster.engine(1);
-      // All nodes announce the next level, but until it has begun, one of them may still go back to its release.
-      vi.spyOn(cluster.nodes[0].node.cluster, 'commonLevel', 'get').mockReturnValue(10);
-      const { queue } = await engine.declare('jobs');
-      await engine.delete(queue);
-      const { queue: again } = await engine.declare('jobs');
-      const message = { body: Buffer.from('job') };
-      const advice = expect.stringMatching(/"jobs" has been deleted.*declare\(\)/);
-      const failures = [engine.publish([queue], message), engine.commit({ publish: [{ queues: [queue], message }] })];
-      expect(await Promise.all(failures.map((call) => call.catch((error) => error)))).toMatchObject([
-        { code: 'UNKNOWN_QUEUE', message: advice },
-        { code: 'TRANSACTION_ABORTED', message: advice },
-      ]);
-      await engine.publish([again], message);
-      const { delivery } = await engine.get(again);
-      expect(await answerOf(delivery.extend())).toBe('UNSUPPORTED_VERSION');
-      expect(await answerOf(engine.commit({ ack: [delivery], release: [delivery] }))).toBe('INVALID_ARGUMENT');
-      expect(await delivery.reject('dropped until the upgrade has ended')).toBe(true);
-    },
-    { featureLevel: 9 },
-  ));
+test('a publish or a transaction to a deleted queue fails too, and says what to do', () =>
+  simulate(1, async (cluster) => {
+    const engine = cluster.engine(1);
+    const { queue } = await engine.declare('jobs');
+    await engine.delete(queue);
+    const { queue: again } = await engine.declare('jobs');
+    const message = { body: Buffer.from('job') };
+    const advice = expect.stringMatching(/"jobs" has been deleted.*declare\(\)/);
+    const failures = [engine.publish([queue], message), engine.commit({ publish: [{ queues: [queue], message }] })];
+    expect(await Promise.all(failures.map((call) => call.catch((error) => error)))).toMatchObject([
+      { code: 'UNKNOWN_QUEUE', message: advice },
+      { code: 'TRANSACTION_ABORTED', message: advice },
+    ]);
+    await engine.publish([again], message);
+    const { delivery } = await engine.get(again);
+    expect(await answerOf(engine.commit({ ack: [delivery], release: [delivery] }))).toBe('INVALID_ARGUMENT');
+    expect(await delivery.reject('dropped')).toBe(true);
+  }));

@@ -31,7 +31,7 @@ async function start(options = {}): Promise<void> {
   const machines = queueMachines({ snapshotBytes: 1024 });
   cluster = await simulateCluster(1, { heartbeatMs: 200, electionMs: 1000, machines, queueShards: 2, ...options });
   await open();
-  await until('it is upgraded', () => cluster.node(1).cluster.view.featureLevel >= (options.featureLevel ?? 6));
+  await until('it is upgraded', () => cluster.node(1).cluster.view.featureLevel >= 6);
 }
 
 const declare = async (name: string, settings?: QueueSettings) => (await engine.declare(name, settings)).queue;
@@ -137,22 +137,4 @@ test('a queue deduplicates the resends of 1,200 producers, and accepts the resen
   await engine.purge(small);
   expect([await sendAll(), await sendAll()].flat()).not.toContain(false);
   expect(await bodiesOf('small', 1)).toEqual(['long']);
-});
-
-test('until every node is upgraded, shards keep the old version, and dead letters wait in the outbox', async () => {
-  await start({ featureLevel: 4 });
-  const source = await expiring('early', 'by body');
-  await publish(source, 'later');
-  await reported('"early" are waiting for a target');
-  await declare('later');
-  expect(await bodiesOf('later', 1)).toEqual(['later']);
-  expect(cluster.node(1).machine('__queue_shards', source.id % 256).local!.version).toBe(1);
-});
-
-test('before every node is upgraded, a postponed message keeps its place', async () => {
-  await start({ featureLevel: 4 });
-  const queue = await declare('old rules');
-  await publish(queue, 'first', 'second');
-  await (await engine.get(queue))!.delivery.postpone();
-  expect(await bodiesOf('old rules', 2)).toEqual(['first', 'second']);
 });

@@ -1,7 +1,6 @@
 /** A revision of a queue's time-out and retries, while jobs run and through restarts. */
 import { expect, test } from 'vitest';
 import { queueMachines } from '../../src/queue/main.js';
-import { SimulatedCluster } from '../cluster/simulated-cluster.js';
 import { simulate } from './simulate.js';
 
 test.each([
@@ -56,47 +55,3 @@ test('a revision reaches workers on other nodes and in clients, and outlasts sna
     },
     () => ({ machines: queueMachines({ snapshotBytes: 4096 }) }),
   ));
-
-test('before feature level 12, revisions, reports of duplicates and clients are refused with the reason', () =>
-  simulate(
-    1,
-    async (cluster) => {
-      const engine = cluster.engine(1);
-      await engine.declare('jobs');
-      const refusal = { code: 'UNSUPPORTED_VERSION', message: expect.stringContaining('feature level 12') };
-      await expect(engine.declare('jobs', { revision: 1 })).rejects.toMatchObject(refusal);
-      await expect(engine.publish('jobs', { body: 'a' }, { onDuplicate() {} })).rejects.toMatchObject(refusal);
-      await expect(cluster.queueClient()).rejects.toMatchObject(refusal);
-    },
-    { featureLevel: 11 },
-  ));
-
-test.each([
-  { second: 12, code: 'TIMEOUT', advice: 'node 3 has not been heard from: start it' },
-  { second: 11, code: 'UNSUPPORTED_VERSION', advice: 'finish the upgrade' },
-])(
-  'a client waits for a node of unknown level, unless another is older (level $second)',
-  ({ second, code, advice }) => {
-    const cluster = new SimulatedCluster(1, { queueShards: 1, topics: [] });
-    function start(id: number, level: number) {
-      cluster.sim(id).featureLevel = level;
-      cluster.sim(id).start();
-    }
-    async function scenario() {
-      for (const id of [1, 2, 3]) start(id, 11);
-      await cluster.until(() => [1, 2, 3].every((id) => cluster.engine(id)));
-      for (const node of cluster.nodes) node.kill();
-      start(1, 12);
-      start(2, second);
-      await cluster.sleep(20_000);
-      const refusal = { code, message: expect.stringContaining(advice) };
-      await expect(cluster.queueClient({ requestTimeoutMs: 20_000 })).rejects.toMatchObject(refusal);
-
-      if (code !== 'TIMEOUT') return;
-      start(3, 12);
-      const { queues } = await cluster.queueClient();
-      expect(await queues.declare('jobs')).toMatchObject({ isNew: true });
-    }
-    return cluster.play(scenario());
-  },
-);

@@ -1,7 +1,6 @@
 /** A node returns after it was frozen or cut off. Time is simulated. The simulator's workload `devices` covers the listeners. */
 import { expect, test } from 'vitest';
 import { idOfEntry } from '../../src/queue/contract/connections.js';
-import { FEATURE_LEVEL } from '../../src/conventions/features.js';
 import { ANONYMOUS_CLIENT } from '../../src/queue/contract/remote-client.js';
 import { SimulatedCluster } from '../cluster/simulated-cluster.js';
 
@@ -147,22 +146,3 @@ test('a new consumer waits until a node that has returned has released its depar
     await owner.close();
     await expect(started).resolves.toBeDefined();
   }));
-
-test("a node's crash uses no attempt of a consumer that began before the upgrade", () =>
-  simulate(
-    async (cluster, id, other) => {
-      const engine = cluster.engine(id);
-      const { queue } = await engine.declare('jobs', { maxDeliveries: 1 });
-      let held = 0;
-      await engine.consume(queue, { client: ANONYMOUS_CLIENT, onDelivery: () => held++ });
-      await engine.publish([queue], MESSAGE);
-      await cluster.admin().raiseFeatureLevel();
-      await cluster.until(() => cluster.sim(id).node.cluster.view.featureLevel === FEATURE_LEVEL);
-      await engine.publish([queue], MESSAGE);
-      await cluster.until(() => held === 2);
-      cluster.sim(id).kill();
-      await cluster.sleep(10_000);
-      expect(await cluster.engine(other).stats(queue)).toMatchObject({ ready: 2, unacknowledged: 0 });
-    },
-    { featureLevel: 9 },
-  ));

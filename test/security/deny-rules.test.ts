@@ -162,21 +162,3 @@ test('a Kafka Read ACL does not grant DescribeConfigs, and does not remove it fr
   await add(true);
   expect(mayDescribeConfigs()).toBe(true);
 });
-
-test('deny rules, hosts and groups are refused while a node of an earlier release may return', async () => {
-  const mixed = await simulateCluster(3, (id) => ({
-    heartbeatMs: 200,
-    electionMs: 1000,
-    ...(id === 3 && { featureLevel: 5 }),
-  }));
-  const { access } = mixed.node(1);
-  await access.change([denial({ may: 'consume', isDeny: false, isExact: true })]);
-  await mixed.stopNode(3);
-  for (const rule of [{}, { isDeny: false, host: '10.1.2.3' }, { isDeny: false, who: 'Group:ops' }])
-    await expect(access.change([denial(rule)])).rejects.toThrow(
-      'feature level 6 on every node: upgrade and start node 3',
-    );
-  expect((await access.describe()).rules).toEqual([
-    { who: '*', may: 'consume', on: 'topic', name: 'orders', isPrefix: false, source: 'cluster' },
-  ]);
-});

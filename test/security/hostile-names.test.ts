@@ -3,6 +3,7 @@
  * be too large for a frame, and a partition called "constructor" exists on every JavaScript array.
  */
 import { expect, test } from 'vitest';
+import { MINIMUM_LEVEL } from '../../src/conventions/features.js';
 import { staticTopicId } from '../../src/cluster/control/topic-id.js';
 import { dial } from '../../src/rpc/dial.js';
 import { FrameType, MAX_HEADER_BYTES } from '../../src/rpc/protocol.js';
@@ -55,6 +56,7 @@ test("a Raft message with a non-numeric partition closes the sender's connection
     connection: { environment: cluster.runtime!.environment },
     handshake: {
       kind: 'node',
+      featureLevel: MINIMUM_LEVEL,
       channel: 'control',
       clusterId: 'test',
       nodeId: 3,

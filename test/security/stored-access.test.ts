@@ -23,7 +23,7 @@ import { RawClient } from '../brokers/kafka/support/client.js';
 import { TestClient as RocketmqClient } from '../brokers/rocketmq/client.js';
 import { varveWithInput } from '../cli/varve.js';
 import { RawStomp } from '../clients/activemq/raw-stomp.mjs';
-import { simulateCluster, startCluster, TestCluster, until } from '../cluster/harness.js';
+import { startCluster, TestCluster, until } from '../cluster/harness.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 import { Authority } from './authority.js';
 
@@ -174,12 +174,6 @@ test("the right to monitor lists users and rules on Kafka's listener, as in Kafk
     users: [],
     principals: [],
   });
-});
-
-test('no access change is stored while a node is below feature level 5', async () => {
-  const mixed = await simulateCluster(2, (id) => (id === 2 ? { featureLevel: 4 } : {}));
-  const change = mixed.node(1).access.change([{ type: 'set-vhost', vhost: { name: 'early' } }]);
-  await expect(change).rejects.toMatchObject({ code: 'UNSUPPORTED_VERSION' });
 });
 
 test("Kafka's rules are stored exactly, and those that cannot be are refused", async () => {

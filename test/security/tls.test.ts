@@ -3,6 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { chmodSync, copyFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { MINIMUM_LEVEL } from '../../src/conventions/features.js';
 import { Producer } from '../../src/client/producer/producer.js';
 import { Node } from '../../src/cluster/node/node.js';
 import { type Dialled, dial } from '../../src/rpc/dial.js';
@@ -19,6 +20,7 @@ import { Authority } from './authority.js';
 const STEADY = { heartbeatMs: 300, electionMs: 3000 };
 const NODE_2: Handshake = {
   kind: 'node',
+  featureLevel: MINIMUM_LEVEL,
   channel: 'data',
   clusterId: 'test',
   nodeId: 2,

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { crcOf } from '../../src/cluster/machine/call-replies.js';
 import { pack } from '../../src/machine/values.js';
 import { FrameType } from '../../src/rpc/protocol.js';
-import { eventually, simulateCluster, sleep, until } from '../cluster/harness.js';
+import { eventually, sleep, until } from '../cluster/harness.js';
 import { clientTable, codeOf, keysOf, MIB, put, simulateTable, tableOf } from './tables.js';
 
 test.each(['client', 'node'])(
@@ -128,9 +128,4 @@ test('a handle refuses a plain topic, and never moves to a table that has taken 
   await cluster.admin().deleteTopic('kv');
   await clientTable(cluster).put('a', '2');
   for (const handle of handles) expect(await codeOf(handle.put('a', '3'))).toBe('UNKNOWN_TOPIC');
-});
-
-test('no table is created while a node may be of an earlier release', async () => {
-  const cluster = await simulateCluster(1, { featureLevel: 7 });
-  expect(await codeOf(clientTable(cluster).open())).toBe('UNSUPPORTED_VERSION');
 });

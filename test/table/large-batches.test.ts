@@ -113,12 +113,3 @@ test('a large clear makes room at once in a table that is at its memory limit', 
   await table.clear({ limit: 5000 });
   expect(await fill('new')).toBe('ok');
 });
-
-test('below feature level 9, large batches are refused, and clear works in pages', async () => {
-  const { cluster, table } = await simulateTable(1, { featureLevel: 8 });
-  const [large, small] = await Promise.allSettled([table.batch(BATCH), table.batch(BATCH.slice(5000))]);
-  expect([large.reason.message, small.status]).toEqual([expect.stringContaining('needs feature level 9'), 'fulfilled']);
-  await table.clear();
-  expect([await table.revision(), await table.keys().all()]).toEqual([3, []]);
-  expect(cluster.node(1).machine('kv', 0).local.version).toBe(1);
-});

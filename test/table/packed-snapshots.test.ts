@@ -5,11 +5,8 @@ import { type Change, ChangeHistory } from '../../src/table-state/change-history
 import { eventually, sleep } from '../cluster/harness.js';
 import { del, keysOf, machineOf, MIB, put, simulateTable } from './tables.js';
 
-test.each([
-  [10, ['head', 'keys', 'step']],
-  [11, ['head', 'pages', 'changes']],
-])('at feature level %i, a replica starts from a snapshot of %j', async (featureLevel, kinds) => {
-  const { cluster, table } = await simulateTable(3, { featureLevel });
+test('a replica starts from a snapshot of packed pages', async () => {
+  const { cluster, table } = await simulateTable(3);
   const leader = await cluster.leader('kv');
   const away = (leader % 3) + 1;
   await cluster.stopNode(away);
@@ -21,7 +18,7 @@ test.each([
   await cluster.node(leader).machine('kv', 0).local.snapshot();
   await eventually(() => expect(cluster.node(leader).replica('kv', 0).log.start).toBeGreaterThan(0));
   const parts = Array.from(machineOf(cluster, leader).snapshotParts(), ([kind]) => kind);
-  expect([...new Set(parts)]).toEqual(kinds);
+  expect([...new Set(parts)]).toEqual(['head', 'pages', 'changes']);
 
   await cluster.startNode(away);
   await sleep(2000);

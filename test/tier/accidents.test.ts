@@ -137,17 +137,6 @@ describe("a store that is not the cluster's", () => {
     await tiered.expectWhole();
   });
 
-  it('is not recorded at an upgrade, since it lacks the existing objects', async () => {
-    const tiered = await TieredCluster.start(1, {}, { featureLevel: 6 });
-    await tiered.fill(1);
-    expect(tiered.markers.objects.size).toBe(0);
-    await restart(tiered, 1, { featureLevel: 7, objectStore: newStore() });
-    await eventually(() => expect(errorOf(tiered)).toMatch(/the recorded objects in .* are missing/));
-    await restart(tiered, 1, { featureLevel: 7 });
-    await tiered.fill(1);
-    await tiered.expectWhole();
-  });
-
   it("becomes the cluster's by the guide's steps for changing buckets, while records are written and read", async () => {
     const tiered = await TieredCluster.start(3);
     const work = () => tiered.append().then(() => tiered.roll().then(() => tiered.expectWhole()));
@@ -174,27 +163,28 @@ describe("a store that is not the cluster's", () => {
 
 describe('a started snapshot of the disk', () => {
   /** Takes a snapshot, lets the original upload more objects, and starts the snapshot beside it. */
-  async function withCopy(uploads: number, featureLevel = 7) {
-    const tiered = await TieredCluster.start(1, {}, { featureLevel });
+  async function withCopy(uploads: number, sharesClaims = true) {
+    const tiered = await TieredCluster.start(1);
     await tiered.fill(2);
     await tiered.cluster.stopAll();
     const dataDirectory = temporaryDirectory();
     cpSync(tiered.cluster.directoryOf(1), dataDirectory, { recursive: true });
+    const markersBefore = copyOf(tiered);
     await tiered.cluster.startNode(1);
     await tiered.fill(uploads);
     tiered.age(86_400_000);
-    const objectStore = joined(tiered.store, tiered.markers);
-    const options = { dataDirectory, objectStore, featureLevel, topics: [], heartbeatMs: 1000, electionMs: 5000 };
+    const objectStore = joined(tiered.store, sharesClaims ? tiered.markers : markersBefore);
+    const options = { dataDirectory, objectStore, topics: [], heartbeatMs: 1000, electionMs: 5000 };
     const copy = new TieredCluster(await simulateCluster(1, options), tiered.store, tiered.markers);
     return { tiered, copy, keys: tiered.keys, cluster: (await copy.leader()).node.cluster };
   }
 
   it.each([
-    ['retention', 0, 7],
-    ['topic deletion', 0, 7],
-    ['retention', 2, 6],
-  ])('deletes no object by its %s, after %i later uploads at level %i', async (how, uploads, level) => {
-    const { tiered, copy, keys, cluster } = await withCopy(uploads, level);
+    ['retention', 0, 'with'],
+    ['topic deletion', 0, 'with'],
+    ['retention', 2, 'without'],
+  ])("deletes no object by its %s, after %i later uploads %s the original's claims", async (how, uploads, claims) => {
+    const { tiered, copy, keys, cluster } = await withCopy(uploads, claims === 'with');
     await (how === 'retention' ? cluster.alterTopic(TOPIC, { retentionMs: 1 }) : cluster.deleteTopic(TOPIC));
     await sleep(40_000);
     expect(tiered.keys).toEqual(keys);

@@ -371,12 +371,10 @@ describe('the settings of a tiered topic', () => {
     await tiered.expectWhole();
   });
 
-  it('need an object store, and feature level 6', async () => {
+  it('need an object store', async () => {
     const tiered = { localRetentionMs: 1 };
     const plain = await simulateCluster(1);
     await expect(plain.node(1).cluster.createTopic('t', tiered)).rejects.toThrow(/needs an object store/);
     await expect(simulateCluster(1, { topics: [{ name: 't', ...tiered }] })).rejects.toThrow(/needs an object store/);
-    const old = await simulateCluster(1, { featureLevel: 5, objectStore: 'file:///unused' });
-    await expect(old.node(1).cluster.createTopic('t', tiered)).rejects.toMatchObject({ code: 'UNSUPPORTED_VERSION' });
   });
 });

@@ -117,6 +117,7 @@ export class SimNode {
       transport: this.#network.transportOf(process),
       storage: {
         readOwner: () => readMeta(disk, path),
+        readSideFile: (_, name) => disk.readFile(name),
         locate: () => site && { machine: `${site.host} boot ${machine.boots}`, device: site.disk },
         openStore: (_, options, ofNode = environment) =>
           Store.open({ disk, path, bootId, environment: ofNode }, options),

@@ -164,16 +164,15 @@ export class ControllerDuties {
 
   /** The commands that the controller's state lacks, in the order in which they are submitted. Settled items are forgotten. */
   #missing(): ControllerCommand[] {
-    const own = [this.#parts.addresses.moveCommand(), this.#registration()].filter((command) => command !== undefined);
     const initialVoters = this.#parts.initialVoters();
+    const levels = initialVoters === undefined ? [] : this.#levelCommands(initialVoters);
+    const move = this.#parts.addresses.moveCommand();
+    const registration = this.#registration();
+    // A change of address precedes the registration, and is refused until the minimum level has begun.
+    const ordered = move === undefined ? [registration, ...levels] : [...levels, move, registration];
+    const own = ordered.filter((command) => command !== undefined);
     if (initialVoters === undefined) return own;
-    return [
-      ...own,
-      ...this.#levelCommands(initialVoters),
-      ...this.#adoptions(initialVoters),
-      ...this.#protections(),
-      ...this.#placements(),
-    ];
+    return [...own, ...this.#adoptions(initialVoters), ...this.#protections(), ...this.#placements()];
   }
 
   #registration(): ControllerCommand | undefined {

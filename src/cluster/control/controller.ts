@@ -16,10 +16,10 @@ import {
 import type { ControllerCommand, KnownNodes } from '../../controller/commands.js';
 import type { ControllerState } from '../../controller/controller-state.js';
 import { DEFAULT_REPLICAS } from '../../controller/records.js';
-import { featureOf, levelOf } from '../../controller/command-features.js';
+import { featureOf, isLevelCommand, levelOf } from '../../controller/command-features.js';
 import { guardInternal } from '../../controller/internal-topics.js';
 import { VarveError } from '../../errors/errors.js';
-import { type Feature, FEATURES, supports } from '../../conventions/features.js';
+import { type Feature, FEATURES, MINIMUM_LEVEL, supports } from '../../conventions/features.js';
 import { resolveLogOptions } from '../../log/resolved-options.js';
 import type { RunningMachine } from '../../machine/running-machine.js';
 import { includes } from '../../raft/membership.js';
@@ -102,6 +102,20 @@ export class Controller {
   /** Whether the local state has caught up with the controller's log at least once, so that it lacks only recent changes. */
   get wasCurrent(): boolean {
     return this.#wasCurrent;
+  }
+
+  /**
+   * Whether the local state has reached the minimum feature level. Every log begins below it: that of a new, a restored or an older
+   * cluster. Until then the state may lack the cluster's identity, and `apply` follows the rules of earlier releases.
+   */
+  get hasBegun(): boolean {
+    return this.state.begunLevel >= MINIMUM_LEVEL;
+  }
+
+  /** Makes a request wait for `hasBegun`, which needs only a leader of the controller. @throws VarveError NOT_LEADER, which callers retry */
+  requireBegun(): void {
+    if (!this.hasBegun)
+      throw new VarveError('NOT_LEADER', `the cluster is about to begin feature level ${MINIMUM_LEVEL}: retry`);
   }
 
   /** The nodes, connected or not, that have not announced support for this feature to this process. */
@@ -235,6 +249,8 @@ export class Controller {
   }
 
   async #judge(command: ControllerCommand, changeId: ChangeId | undefined): Promise<number | null> {
+    // A registration is applied alike at every level.
+    if (!isLevelCommand(command) && command.type !== 'register-node') this.requireBegun();
     guardInternal(command, this.state, 'node');
     if (command.type === 'alter-topic' && command.settings['offsets'] === 'dense')
       this.#checkMayBecomeDense(command.topicId);

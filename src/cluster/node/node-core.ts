@@ -25,6 +25,7 @@ import { FORWARDED_MAX } from '../../rpc/protocol.js';
 import type { ByteStream, Transport } from '../../rpc/transport.js';
 import type { Store } from '../../store/store.js';
 import { ACTIVITY_CHANNEL, type QueueActivity } from '../activity.js';
+import { checkHold } from '../control/feature-hold.js';
 import { ClusterClock } from '../clock/cluster-clock.js';
 import type { ControlPlane } from '../control/control-plane.js';
 import type { GroupStore } from '../group-store.js';
@@ -186,6 +187,7 @@ export class NodeCore {
     };
     const resolved = Object.freeze({ ...given, onEvent });
     checkUnknownOptions(options, resolved);
+    await checkHold(resolved.featureLevel, (name) => runtime.storage.readSideFile(resolved.dataDirectory, name));
     loadCodecPackages();
     const { clusterId, nodeId, formatIfMissing } = resolved;
     const security = new NodeSecurity(resolved, runtime.transport, runtime.environment);

@@ -2,7 +2,7 @@
 import { locate } from '../../disk/disk-location.js';
 import { systemEnvironment } from '../../system/environment.js';
 import { FEATURE_LEVEL } from '../../conventions/features.js';
-import { openNodeStore, readOwner } from '../../store/store.js';
+import { openNodeStore, readOwner, readSideFile } from '../../store/store.js';
 import { Raft } from '../../raft/raft.js';
 import type { RaftOptions } from '../../raft/types.js';
 import { codecFor } from '../../record/codecs.js';
@@ -17,7 +17,7 @@ export const systemRuntime: NodeRuntime = Object.freeze({
   openCore: NodeCore.open,
   environment: systemEnvironment,
   transport: tcpTransport,
-  storage: { readOwner, openStore: openNodeStore, locate },
+  storage: { readOwner, readSideFile, openStore: openNodeStore, locate },
   createCore: (options: RaftOptions) => new Raft(options),
   codecFor,
   featureLevel: FEATURE_LEVEL,

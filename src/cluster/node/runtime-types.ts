@@ -5,12 +5,13 @@ import type { Raft } from '../../raft/raft.js';
 import type { RaftOptions } from '../../raft/types.js';
 import type { codecFor } from '../../record/codecs.js';
 import type { Transport } from '../../rpc/transport.js';
-import type { openNodeStore, readOwner } from '../../store/store.js';
+import type { openNodeStore, readOwner, readSideFile } from '../../store/store.js';
 import type { Environment } from '../../system/environment.js';
 import type { LoadFigures } from './process-load.js';
 
 export interface NodeStorage {
   readonly readOwner: typeof readOwner;
+  readonly readSideFile: typeof readSideFile;
   readonly openStore: typeof openNodeStore;
   readonly locate?: typeof locate;
 }

@@ -158,22 +158,6 @@ test('without a majority, only an append that reached a leader has an unknown ou
     { ...OPTIONS, heartbeatMs: 1200, electionMs: 6000 },
   ));
 
-test('every node refuses a conditional append while any node is below feature level 6', () =>
-  simulate(
-    1,
-    async (cluster) => {
-      await leaderOf(cluster);
-      await cluster.sim(3).node.cluster.transferLeadership('events', 0, 3);
-      for (const { id, node } of cluster.nodes) {
-        expect(await Promise.all([append(node, 'never', 9), append(node, `${id}`)])).toEqual([
-          'UNSUPPORTED_VERSION',
-          id - 1,
-        ]);
-      }
-    },
-    (id) => ({ topics: OPTIONS.topics, queueShards: 1, ...(id === 3 && { featureLevel: 5 }) }),
-  ));
-
 test('a refused append leaves no record, and does not fail the appends around it', () =>
   simulate(1, async (cluster) => {
     const { node } = cluster.sim(((await leaderOf(cluster)) % 3) + 1);

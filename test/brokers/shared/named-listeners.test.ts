@@ -118,21 +118,6 @@ test('if one port cannot be opened, none stays open, and closing a listener clos
   await expect(RawClient.connect(3001)).rejects.toThrow();
 });
 
-test('a named listener is advertised only from feature level 6, and a node that lacks it stays ready', async () => {
-  const listen = (node: Node, id: number) => listenKafka(node, { ...optionsOf(id), ...(id > 1 && { listeners: [] }) });
-  const cluster = await start(3, listen, (id) => (id === 3 ? { featureLevel: 5 } : {}));
-  const known = () => Object.keys(cluster.node(2).cluster.view.nodes[0]!.advertised);
-  expect(known()).toEqual(['varve', 'kafka']);
-  await cluster.stopNode(3);
-  await listen(await cluster.startNode(3, { featureLevel: 6 }), 3);
-  await until('it is published', () => known().includes('kafka.external'));
-  await sleep(1000);
-  expect(cluster.node(2).figures().checked).toMatchObject({
-    reasons: [],
-    warnings: [expect.stringContaining('the kafka.external listener is not enabled on node 2, 3')],
-  });
-});
-
 describe('in the configuration file', () => {
   const head = 'id: 1\nclusterId: c\ndata: d\nlisten: 127.0.0.1:1\n';
   const read = async (text: string) => {

@@ -4,6 +4,7 @@ import { BatchBuilder } from '../../../src/record/batch-builder.js';
 import { encodeControlBatch } from '../../../src/record/control-batch.js';
 import { baseOffsetAt } from '../../../src/record/record-batch.js';
 import type { Compression, Record } from '../../../src/record/types.js';
+import { VarveError } from '../../../src/errors/errors.js';
 import { FrameType } from '../../../src/rpc/protocol.js';
 import { consumerOf } from '../clients.js';
 import { type FakeCluster, FakePartition, type FakeRequest, simulateFake, startFake } from '../fake-cluster.js';
@@ -342,7 +343,7 @@ describe('a change of leader', () => {
     const c = consumer(cluster);
     cluster.intercept = ({ type, node, connection, correlationId }) => {
       if (type !== FrameType.Fetch || node.id !== 1) return false;
-      connection.reply(FrameType.Error, correlationId, ['CLOSED', 'this node is closing']);
+      connection.replyError(correlationId, new VarveError('CLOSED', 'this node is closing'));
       cluster.partition().moveTo(2);
       return true;
     };
@@ -441,7 +442,7 @@ describe('a missing offset', () => {
     await c.poll();
     cluster.intercept = ({ type, node, connection, correlationId }) => {
       if (type !== FrameType.Fetch || node.id !== 1) return false;
-      connection.reply(FrameType.Error, correlationId, ['OFFSET_OUT_OF_RANGE', 'I am behind']);
+      connection.replyError(correlationId, new VarveError('OFFSET_OUT_OF_RANGE', 'I am behind'));
       return true;
     };
     cluster.partition().moveTo(2);

@@ -22,10 +22,9 @@ async function read(consumer: Consumer, last = RECORDS - 1): Promise<number[]> {
 }
 
 test.each([
-  ['several fetches', 6, {}],
-  ['one fetch', 6, { maxBytes: 1 << 20 }],
-  ['one fetch', 5, {}],
-])('a backlog is read once, %s at a time, at feature level %i with the options %j', (expected, featureLevel, options) =>
+  ['several fetches', {}],
+  ['one fetch', { maxBytes: 1 << 20 }],
+])('a backlog is read once, %s at a time, with the options %j', (expected, options) =>
   SimulatedCluster.run(
     1,
     async (cluster) => {
@@ -40,7 +39,7 @@ test.each([
       expect(inFlight).toHaveLength(RECORDS);
       expect(Math.max(...inFlight) > 1 ? 'several fetches' : 'one fetch').toBe(expected);
     },
-    { featureLevel, queueShards: 1 },
+    { queueShards: 1 },
     { size: 1 },
   ).finally(() => vi.restoreAllMocks()),
 );

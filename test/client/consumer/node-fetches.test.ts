@@ -3,7 +3,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { Consumer } from '../../../src/main.js';
 import { Connection } from '../../../src/rpc/connection.js';
 import { FrameType } from '../../../src/rpc/protocol.js';
-import { batchOf, simulateCluster, until } from '../../cluster/harness.js';
+import { batchOf, until } from '../../cluster/harness.js';
 import { code, denseCluster, marker, onLeader, transactional } from '../../cluster/partition/partitions.js';
 
 function consumerOf(cluster, options = {}) {
@@ -67,13 +67,4 @@ test('read_committed waits for an open transaction, and skips an aborted one', a
     lastStableOffset: 5,
     abortedTransactions: [{ producerId: 1, firstOffset: 0 }],
   });
-});
-
-test('a node below feature level 4 is read one partition at a time, and refuses read_committed', async () => {
-  const cluster = await simulateCluster(1, { featureLevel: 3 });
-  await (await onLeader(cluster)).append(batchOf('a'));
-  expect(values(await consumerOf(cluster).poll())).toEqual(['a']);
-  await expect(consumerOf(cluster, { isolation: 'read_committed' }).poll()).rejects.toMatchObject(
-    code('UNSUPPORTED_VERSION'),
-  );
 });

@@ -1,14 +1,12 @@
 /** Adding and removing nodes in a running cluster, also when some support only an older feature level. */
 import { expect, onTestFinished, test, vi } from 'vitest';
+import { FEATURE_LEVEL, MINIMUM_LEVEL } from '../../../src/conventions/features.js';
 import { ControlPlane } from '../../../src/cluster/control/control-plane.js';
 import type { Admin } from '../../../src/client/admin/admin.js';
 import type { VarveError } from '../../../src/errors/errors.js';
 import { notReadyBecause } from '../../../src/metrics/readiness.js';
 import { CONTROLLER_TOPIC } from '../../../src/conventions/topic-name.js';
-import { batchOf, freePorts, isNotYet, simulateCluster, type TestCluster, until } from '../harness.js';
-
-/** The feature level that adding nodes and moving replicas need. */
-const MEMBERSHIP_LEVEL = 3;
+import { batchOf, freePorts, isNotYet, simulateCluster, sleep, type TestCluster, until } from '../harness.js';
 
 /** Adds node 4, configured with the initial voters and itself as peers. Resolves when replicas can be moved to it. */
 async function addFourth(cluster: TestCluster, admin: Admin): Promise<void> {
@@ -84,50 +82,25 @@ function isAskedAgain(error: unknown): false {
   throw error;
 }
 
-test('the controller records the new replicas of a moved partition', async () => {
-  const cluster = await simulateCluster(3, { featureLevel: MEMBERSHIP_LEVEL + 1 });
-  await cluster.leader();
-  const admin = cluster.admin();
-  await admin.moveReplicas('events', 0, [1, 2]);
-  // No earlier command has needed this feature level.
-  await until('its rules have risen', async () => (await admin.describeCluster()).featureLevel === MEMBERSHIP_LEVEL);
-});
-
 /** Retries the request until a leader answers, and returns the leader's error. */
-async function refusalOf(ask: () => Promise<unknown>): Promise<VarveError> {
-  let refusal: unknown;
-  await until('it is refused', async () => {
-    refusal = await ask().catch((error: unknown) => error);
-    return refusal !== undefined && !isNotYet(refusal);
-  });
-  return refusal as VarveError;
-}
-
 test('in a rolling upgrade, the feature level stays until all nodes support the next, and older nodes are then refused', async () => {
-  const levels = [MEMBERSHIP_LEVEL, MEMBERSHIP_LEVEL - 1, MEMBERSHIP_LEVEL + 1];
-  const cluster = await simulateCluster(3, {}, (id) => ({ featureLevel: levels[id - 1]! }));
+  const cluster = await simulateCluster(3, {}, (id) => (id === 2 ? { featureLevel: MINIMUM_LEVEL } : {}));
   const admin = cluster.admin();
   const create = (name: string): Promise<void> => {
     const topicId = cluster.newTopicId();
     return cluster.command({ type: 'create-topic', name, topicId, partitions: 1, replicas: 3, settings: {} });
   };
   await create('before');
-  const [port] = await freePorts(1);
-  const addNode = (): Promise<void> => admin.addNode(4, { host: '127.0.0.1', port: port! });
-  const refusal = await refusalOf(addNode);
-  expect(refusal).toMatchObject({
-    code: 'UNSUPPORTED_VERSION',
-    message: expect.stringMatching(/upgrade node 2 first/),
-  });
-  expect((await admin.describeCluster()).featureLevel).toBe(MEMBERSHIP_LEVEL - 1);
+  const level = async () => (await admin.describeCluster()).featureLevel;
+  await sleep(3000);
+  expect(await level()).toBe(MINIMUM_LEVEL);
 
   await cluster.stopNode(2);
   await cluster.startNode(2);
-  await until('it is possible', () => addNode().then(() => true, isAskedAgain));
-  expect((await admin.describeCluster()).featureLevel).toBe(MEMBERSHIP_LEVEL);
+  await until('the level has risen', async () => (await level()) === FEATURE_LEVEL);
 
   await cluster.stopNode(2);
-  await cluster.startNode(2, { featureLevel: MEMBERSHIP_LEVEL - 1 });
+  await cluster.startNode(2, { featureLevel: MINIMUM_LEVEL });
   await until('it says that it is too old', () =>
     cluster.events.some(({ node, event, details }) => {
       return node === 2 && event === 'machine-ended' && details['code'] === 'UNSUPPORTED_VERSION';

@@ -1,6 +1,7 @@
 // Replica placement while nodes join, disks are replaced and partitions move.
 import { rmSync } from 'node:fs';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { MINIMUM_LEVEL } from '../../../src/conventions/features.js';
 import { Controller } from '../../../src/cluster/control/controller.js';
 import { ControllerDuties, type ControllerDutiesParts } from '../../../src/cluster/control/controller-duties.js';
 import type { NodeRuntime } from '../../../src/cluster/node/node-runtime.js';
@@ -151,7 +152,7 @@ test('topics can be created while a node runs a version that is too old for them
   const address = { host: '127.0.0.1', port: port! };
   cluster.peers.push({ id: 4, ...address });
   await admin.addNode(4, address);
-  await cluster.startNode(4, { featureLevel: 2 });
+  await cluster.startNode(4, { featureLevel: MINIMUM_LEVEL });
   await until('it is too old', () => cluster.events.some(({ node, event }) => node === 4 && event === 'machine-ended'));
 
   const topicId = cluster.newTopicId();

@@ -3,7 +3,6 @@ import { setMaxListeners } from 'node:events';
 import { expect, test } from 'vitest';
 import { REMEDY_CHANNEL } from '../../../src/cluster/remedy.js';
 import { CHANGE_WINDOW } from '../../../src/concurrency/change-origin.js';
-import { FEATURES } from '../../../src/conventions/features.js';
 import { pack, unpack } from '../../../src/machine/values.js';
 import { FrameType } from '../../../src/rpc/protocol.js';
 import { NO_QUEUES, SimulatedCluster } from '../simulated-cluster.js';
@@ -26,10 +25,7 @@ async function callerOf(cluster: SimulatedCluster) {
   };
 }
 
-test.each([
-  ['with identities', OPTIONS],
-  ['below their feature level', { ...OPTIONS, featureLevel: FEATURES['change-identities'] - 1 }],
-])('a rule stays revoked when the node that was asked first is no longer cut off, %s', async (_, options) => {
+test('a rule stays revoked when the node that was asked first is no longer cut off', async () => {
   const scenario = async (cluster: SimulatedCluster) => {
     const first = followerOf(cluster);
     const brokers = [first, ...[1, 2, 3].filter((id) => id !== first)].map((id) => `n${id}:1000`);
@@ -43,21 +39,7 @@ test.each([
     await cluster.sleep(10_000);
     expect((await cluster.admin().describeAccess()).rules).toEqual([]);
   };
-  await SimulatedCluster.run(1, scenario, options);
-});
-
-test('a client that succeeds elsewhere, and stays open, takes its first copy back below the feature level of identities', async () => {
-  const scenario = async (cluster: SimulatedCluster) => {
-    const first = followerOf(cluster);
-    const admin = cluster.admin({ brokers: [first, (first % 3) + 1].map((id) => `n${id}:1000`) });
-    cluster.isolate(first);
-    await admin.changeAccess([{ type: 'add-rule', rule }]);
-    await cluster.sim((first % 3) + 1).node.access.change([{ type: 'remove-rule', rule }]);
-    cluster.heal();
-    await cluster.sleep(10_000);
-    expect((await admin.describeAccess()).rules).toEqual([]);
-  };
-  await SimulatedCluster.run(1, scenario, { ...OPTIONS, featureLevel: FEATURES['change-identities'] - 1 });
+  await SimulatedCluster.run(1, scenario, OPTIONS);
 });
 
 test('changes are applied, and only once, after clocks that were a year ahead have been corrected', async () => {

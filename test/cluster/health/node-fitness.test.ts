@@ -1,6 +1,7 @@
 // Nodes that answer heartbeats, but cannot serve.
 import { rmSync } from 'node:fs';
 import { expect, onTestFinished, test, vi } from 'vitest';
+import { MINIMUM_LEVEL } from '../../../src/conventions/features.js';
 import { BrokerListener } from '../../../src/listener/listener.js';
 import { AccessState } from '../../../src/access/access-state.js';
 import { AccessLag } from '../../../src/cluster/health/access-lag.js';
@@ -155,7 +156,7 @@ test('a node below the feature level is given no leadership, and loses an electi
   await cluster.stopNode(3);
   await sleep(1000);
   const since = cluster.events.length;
-  await cluster.startNode(3, { featureLevel: 6 });
+  await cluster.startNode(3, { featureLevel: MINIMUM_LEVEL });
   await sleep(3000);
   await cluster.stopNode(1);
   for (let i = 0; i < 6; i++) expect(await cluster.leader('events', i)).toBe(2);

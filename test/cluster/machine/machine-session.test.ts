@@ -65,9 +65,3 @@ test.each([1, 2])('large answers all arrive, and later batches do not overtake t
   expect(unordered.map(({ count }) => count)).toEqual([5001, 5002, 5003]);
   await expect(session.submit(8 << 20)).rejects.toThrow('applied, but its answer exceeds 7340032 bytes');
 });
-
-test('a request is not cut while a replica may be too old to do the same', async () => {
-  const { on } = await startMachines(1, () => counter, { featureLevel: 7 });
-  const results = await Promise.allSettled([1, 2, 3].map(() => on(1).submit(4 << 20)));
-  expect(results.map(({ status }) => status)).toEqual(['fulfilled', 'rejected', 'rejected']);
-});

@@ -135,21 +135,6 @@ test('a cluster shrinks to one node, and grows again when new nodes join', async
   for (const topic of INTERNAL) await untilVoters(cluster, [1, 4, 5], topic);
 });
 
-test('a cluster held at feature level 3 reports its single voters, and grows once it is upgraded', async () => {
-  const cluster = await simulateCluster(1, (id) => (id === 1 ? { featureLevel: 3 } : {}));
-  await withNewNode(cluster, 2);
-  const admin = await withNewNode(cluster, 3);
-  await untilRegistered(admin, 3);
-  expect((await admin.describePartition('__positions', 0)).advice).toEqual([
-    expect.stringContaining('feature level 4'),
-  ]);
-  // A rolling upgrade waits until all nodes are ready, so they must become ready before the logs can grow.
-  await until('all are ready', () => cluster.nodes.every((node) => notReadyBecause(node.figures()).length === 0));
-  await cluster.stopNode(1);
-  await cluster.startNode(1, { featureLevel: 4 });
-  for (const topic of INTERNAL) await untilVoters(cluster, [1, 2, 3], topic);
-});
-
 test('new replicas go to other racks first', async () => {
   const cluster = await simulateCluster(4, (id) => ({ topics: [], rack: ['a', 'a', 'b', 'c'][id - 1]! }));
   const admin = adminOf(cluster);

@@ -1,5 +1,6 @@
 // Self-healing in whole clusters, on simulated time.
 import { expect, test } from 'vitest';
+import { MINIMUM_LEVEL } from '../../../src/conventions/features.js';
 import { type Admin, Consumer, Producer } from '../../../src/main.js';
 import { sized } from '../../size.js';
 import { NO_QUEUES, SimulatedCluster } from '../simulated-cluster.js';
@@ -333,7 +334,7 @@ test('an added node gets no replica while it answers but cannot serve', () =>
     await cluster.sleep(AFTER_MS);
     expect((await admin.describeHealing()).planned).toHaveLength(3);
     await cluster.sim(4).stop();
-    cluster.sim(4).featureLevel = 7;
+    cluster.sim(4).featureLevel = MINIMUM_LEVEL;
     cluster.sim(4).start();
     await cluster.sleep(1.5 * AFTER_MS);
     expect((await admin.describeHealing()).planned).toEqual([]);

@@ -1,5 +1,6 @@
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { votersToKeep } from '../../../src/cluster/moves/internal-voters.js';
+import { ControllerState } from '../../../src/controller/controller-state.js';
 import { FailureDomains } from '../../../src/controller/failure-domains.js';
 import { readinessOf } from '../../../src/metrics/readiness.js';
 import { hostOf, INTERNAL, isTrimmed, leaderOf, onHosts, settle, votersOf } from '../large-cluster.js';
@@ -34,7 +35,6 @@ test.each([
   [7, { rack: '' }, 5],
   [5, {}, 5],
   [4, {}, 4],
-  [6, { featureLevel: 8 }, 6],
 ])('%i nodes with %j keep %i voters', (size, options, voters) =>
   onHosts(
     size,
@@ -152,6 +152,18 @@ test('a grown cluster shrinks to three nodes again', () =>
 test('without self-healing, a grown cluster keeps three voters', () =>
   grown(async (cluster) => expect(countsOf(cluster)).toEqual([3, 3]), { healAfterMs: undefined }));
 
+/** Six nodes whose internal logs keep all six as voters until `trim` is called. A command makes the nodes look again. */
+function withSixVoters(scenario) {
+  const suspension = vi.spyOn(ControllerState.prototype, 'isGrowthSuspended').mockReturnValue(true);
+  onTestFinished(() => suspension.mockRestore());
+  function trim(cluster) {
+    suspension.mockRestore();
+    for (const { node } of cluster.nodes)
+      void node?.cluster.submit({ type: 'pause-healing', isPaused: false }).catch(() => {});
+  }
+  return onHosts(6, (cluster) => scenario(cluster, () => trim(cluster)));
+}
+
 const STEPS = {
   'is wanted': (cluster, log) =>
     leaderOf(cluster, '__controller') && movesOf(cluster).some(({ topic }) => topic === log),
@@ -165,54 +177,37 @@ const movesOf = (cluster) => cluster.sim(leaderOf(cluster, '__controller').leade
 const CASES = INTERNAL.flatMap((log) => Object.keys(STEPS).flatMap((step) => [0, 1, 2].map((i) => [log, step, i])));
 
 test.each(CASES)('%s keeps its records and a leader if, when its change %s, host %i loses power', (log, step, host) =>
-  onHosts(
-    6,
-    async (cluster) => {
-      await cluster.until(() => INTERNAL.every((each) => votersOf(cluster, each)));
-      const { highWatermark } = leaderOf(cluster, log);
-      const victims = cluster.nodes.filter(({ id }) => hostOf(id) === `host${host}`);
-      cluster.onStep = () => {
-        if (!STEPS[step](cluster, log)) return;
-        cluster.onStep = undefined;
-        for (const node of victims) node.cutPower(() => 0, false);
-      };
-      void cluster
-        .admin()
-        .raiseFeatureLevel()
-        .catch(() => {});
-      await cluster.until(() => cluster.onStep === undefined);
-      await cluster.sleep(8000);
-      expect(leaderOf(cluster, log).highWatermark).toBeGreaterThanOrEqual(highWatermark);
-      await cluster.admin().createTopic('during', { replicas: 3 });
-      for (const node of victims) {
-        node.powerOn();
-        node.start();
-      }
-      await cluster.until(() => victims.every(({ node }) => node) && isTrimmed(cluster));
-      await cluster.until(() => reasonsOf(cluster).length === 0 && leaderOf(cluster, '__controller'));
-      await cluster.until(() => movesOf(cluster).length === 0);
-    },
-    { featureLevel: 8 },
-  ),
+  withSixVoters(async (cluster, trim) => {
+    await cluster.until(() => INTERNAL.every((each) => votersOf(cluster, each)));
+    const { highWatermark } = leaderOf(cluster, log);
+    const victims = cluster.nodes.filter(({ id }) => hostOf(id) === `host${host}`);
+    cluster.onStep = () => {
+      if (!STEPS[step](cluster, log)) return;
+      cluster.onStep = undefined;
+      for (const node of victims) node.cutPower(() => 0, false);
+    };
+    trim();
+    await cluster.until(() => cluster.onStep === undefined);
+    await cluster.sleep(8000);
+    expect(leaderOf(cluster, log).highWatermark).toBeGreaterThanOrEqual(highWatermark);
+    await cluster.admin().createTopic('during', { replicas: 3 });
+    for (const node of victims) {
+      node.powerOn();
+      node.start();
+    }
+    await cluster.until(() => victims.every(({ node }) => node) && isTrimmed(cluster));
+    await cluster.until(() => reasonsOf(cluster).length === 0 && leaderOf(cluster, '__controller'));
+    await cluster.until(() => movesOf(cluster).length === 0);
+  }),
 );
 
 test('no voter is given up while one is down', () =>
-  onHosts(
-    6,
-    async (cluster) => {
-      cluster.onStep = () => {
-        if (cluster.sim(2).node.cluster.view.featureLevel < 9) return;
-        cluster.onStep = undefined;
-        cluster.sim(2).kill();
-      };
-      void cluster
-        .admin()
-        .raiseFeatureLevel()
-        .catch(() => {});
-      await cluster.sleep(10_000);
-      expect(countsOf(cluster)).toEqual([6, 6]);
-      cluster.sim(2).start();
-      await cluster.until(() => isTrimmed(cluster));
-    },
-    { featureLevel: 8 },
-  ));
+  withSixVoters(async (cluster, trim) => {
+    cluster.sim(2).kill();
+    await cluster.until(() => INTERNAL.every((log) => votersOf(cluster, log)));
+    trim();
+    await cluster.sleep(10_000);
+    expect(countsOf(cluster)).toEqual([6, 6]);
+    cluster.sim(2).start();
+    await cluster.until(() => isTrimmed(cluster));
+  }));

@@ -63,21 +63,6 @@ test("an operator's recovery waits for another disk, says so, and goes on when a
     expect(votersOf(cluster, 't')).toEqual([1, 5]);
   }));
 
-test('a former replica is kept while the new ones are on fewer disks, if no operator is known to have chosen that', () =>
-  simulate(
-    [1, 2],
-    async ({ cluster, admin, holds }) => {
-      cluster.referee.expectDisks('t', 1);
-      await admin.moveReplicas('t', 0, [1, 4]);
-      await cluster.sleep(20_000);
-      expect(holds(2)).toBe(true);
-      expect(JSON.stringify(cluster.sim(2).node.figures())).toContain('on fewer disks than before');
-      await admin.moveReplicas('t', 0, [1, 3]);
-      await cluster.until(() => !holds(2));
-    },
-    { featureLevel: 9 },
-  ));
-
 test('replicas that an operator has put on one disk stay there, and the former one is emptied', () =>
   simulate(
     [1, 2],

@@ -91,17 +91,6 @@ test('every node gives clients the advertised addresses, also those set after th
   await expect.poll(advertised).toEqual([expected[0], {}, {}]);
 });
 
-test('a node that advertises an address works in a cluster held at feature level 3', async () => {
-  const advertise = { kafka: local(9092) };
-  const cluster = await simulateCluster(2, (id) => (id === 1 ? { advertise } : { featureLevel: 3 }));
-  const admin = adminAt(cluster.node(1).port);
-  await admin.createTopic('orders', { replicas: 2 });
-  expect((await admin.describeCluster()).featureLevel).toBeLessThan(4);
-  await cluster.stopNode(2);
-  await cluster.startNode(2, { featureLevel: 4 });
-  await until('it is published', async () => 'kafka' in (await admin.describeCluster()).nodes[0]!.advertised);
-});
-
 test('a node with a wildcard address is reached through the mapped port at which it answered', async () => {
   const cluster = await startCluster(1, { peers: [{ id: 1, host: '0.0.0.0', port: 1 }] });
   const brokers = [`127.0.0.1:${await mapPort(() => cluster.node(1).port)}`];

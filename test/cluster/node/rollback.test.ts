@@ -108,13 +108,6 @@ test('a majority of older copies waits for an unclean recovery, which keeps the 
   expect(await (await leaderOf(cluster)).readAll()).toEqual(['kept']);
 });
 
-test('nodes store nothing of each other while the feature level is held below 7', async () => {
-  const cluster = await simulateCluster(3, (id) => (id === 1 ? { featureLevel: 6 } : {}));
-  await sleep(3000);
-  await cluster.stopAll();
-  expect([1, 2, 3].filter((id) => existsSync(`${cluster.directoryOf(id)}/lineage.json`))).toEqual([]);
-});
-
 test('on a real disk, a restart is no rollback, and an older copy is one', async () => {
   const cluster = await startCluster(3);
   const file = `${cluster.directoryOf(1)}/lineage.json`;

@@ -225,23 +225,6 @@ describe('limits', () => {
   });
 });
 
-test('compression is refused below feature level 6; configured topics and stored Kafka configs get it at that level', async () => {
-  const topics = [{ name: 'events', compression: 'lz4' }];
-  const cluster = await simulateCluster(3, (id) => (id === 3 ? { featureLevel: 5 } : { topics }));
-  const { cluster: admin } = cluster.node(1);
-  await admin.ensureTopic('old', { replicas: 3, properties: { 'kafka.compression.type': 'zstd' } });
-  await cluster.stopNode(3);
-  for (const refused of [admin.alterTopic('old', { compression: 'lz4' }), admin.alterTopicDefaults({ retentionMs: 1 })])
-    await expect(refused).rejects.toMatchObject(code('UNSUPPORTED_VERSION'));
-  const stored = async () => (await cluster.admin().listTopics()).map(({ settings }) => settings.compression);
-  expect(await stored()).toEqual([undefined, undefined]);
-
-  await cluster.startNode(3, { featureLevel: 6 });
-  await eventually(async () => expect(await stored()).toEqual(['lz4', 'zstd']));
-  await admin.alterTopic('old', { compression: null });
-  expect(admin.view.topic('old').properties).toEqual({});
-});
-
 test('batches of several frames are stored as they are only from feature level 13', async () => {
   const topics = [{ name: 'events' }, { name: 'packed', compression: 'lz4' }];
   const cluster = await simulateCluster(1, { topics, featureLevel: 12 });

@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { isMapped } from '../../../src/disk/mapped-buffers.js';
 import { Admin, BatchBuilder, Consumer, decodeRead, Producer } from '../../../src/main.js';
-import { batchOf, simulateCluster, until } from '../harness.js';
+import { batchOf, simulateCluster } from '../harness.js';
 import {
   code,
   denseCluster,
@@ -109,31 +109,6 @@ test('a topic that is switched to dense offsets keeps its existing offsets, and 
       code('INVALID_ARGUMENT'),
     );
   }
-});
-
-test('dense offsets stay off while any node is below feature level 4, even if that node is down', async () => {
-  const mixed = await simulateCluster(3, (id) => ({
-    topics: [{ name: 'events', offsets: 'dense' }],
-    ...(id === 3 && { featureLevel: 3 }),
-  }));
-  const { cluster: admin } = mixed.node(1);
-  await admin.sync();
-  await onLeader(mixed);
-  await mixed.stopNode(3);
-  await expect(admin.alterTopic('events', { offsets: 'dense' })).rejects.toMatchObject({
-    code: 'UNSUPPORTED_VERSION',
-    message: expect.stringContaining('node 3'),
-  });
-  expect(mixed.replicas().map((replica) => replica.status().hiddenBatches)).toEqual([0, 0]);
-
-  await mixed.startNode(3, { featureLevel: undefined });
-  const partition = await onLeader(mixed);
-  const { offset } = await partition.offsetFor('end');
-  await until('all know that node 3 was upgraded', () =>
-    mixed.nodes.every((node) => node.cluster.view.nodes.every(({ isUp }) => isUp)),
-  );
-  const next = await leadOn(mixed, followerOf(partition));
-  expect(await next.offsetFor('end')).toMatchObject({ offset });
 });
 
 test('a duplicate and an open transaction keep their offsets after the batches around them were deleted', async () => {

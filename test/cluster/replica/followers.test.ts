@@ -5,6 +5,7 @@ import { systemEnvironment } from '../../../src/system/environment.js';
 import type { Log } from '../../../src/log/log.js';
 import type { AppendRequest } from '../../../src/raft/types.js';
 import { BatchBuilder } from '../../../src/record/batch-builder.js';
+import { FEATURE_LEVEL } from '../../../src/conventions/features.js';
 import { Listener } from '../../../src/rpc/listener.js';
 import { FrameType } from '../../../src/rpc/protocol.js';
 import { tcpTransport } from '../../../src/rpc/transport.js';
@@ -21,6 +22,7 @@ describe('catching up on many partitions', () => {
     nodeId,
     directoryId: `d${nodeId}`,
     incarnation: `i${nodeId}`,
+    featureLevel: FEATURE_LEVEL,
   });
 
   let listener: Listener;

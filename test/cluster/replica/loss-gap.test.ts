@@ -30,24 +30,20 @@ async function loseSecondRecord(cluster) {
   await loseMajority(cluster, () => write(cluster, 't', 'lost'));
 }
 
-test.each([8, 9])('at feature level %i, a reader that keeps only its offset gets every new record', (featureLevel) =>
-  simulate(
-    async (cluster) => {
-      await loseSecondRecord(cluster);
-      const admin = cluster.admin();
-      expect(await admin.recoverPartitions({ topic: 't', without: [4, 5] })).toMatchObject([{ lostFrom: 1 }]);
-      expect(await admin.recoverPartitions(RECOVERY)).toMatchObject([{ outcome: 'recovered', lostFrom: 1 }]);
-      expect(await write(cluster, 't', 'new')).toBe(1 + LOSS_GAP);
-      const consumer = new Consumer(...cluster.client({ topic: 't', partition: 0, from: 2 }));
-      expect((await consumer.poll()).map(({ value }) => `${value}`)).toEqual(['new']);
-      await consumer.close();
-      await cluster.sleep(3000);
-      expect(recordCountOf(survivorOf(cluster).log)).toBe(2);
-      expect(await offsetOfLast(cluster.clusterClient(), { topic: 't', partition: 0 }, 2)).toBe(0);
-    },
-    { featureLevel },
-  ),
-);
+test('a reader that keeps only its offset gets every new record', () =>
+  simulate(async (cluster) => {
+    await loseSecondRecord(cluster);
+    const admin = cluster.admin();
+    expect(await admin.recoverPartitions({ topic: 't', without: [4, 5] })).toMatchObject([{ lostFrom: 1 }]);
+    expect(await admin.recoverPartitions(RECOVERY)).toMatchObject([{ outcome: 'recovered', lostFrom: 1 }]);
+    expect(await write(cluster, 't', 'new')).toBe(1 + LOSS_GAP);
+    const consumer = new Consumer(...cluster.client({ topic: 't', partition: 0, from: 2 }));
+    expect((await consumer.poll()).map(({ value }) => `${value}`)).toEqual(['new']);
+    await consumer.close();
+    await cluster.sleep(3000);
+    expect(recordCountOf(survivorOf(cluster).log)).toBe(2);
+    expect(await offsetOfLast(cluster.clusterClient(), { topic: 't', partition: 0 }, 2)).toBe(0);
+  }));
 
 test('a recovery that is interrupted after its gap leaves no second one', () =>
   simulate(async (cluster) => {

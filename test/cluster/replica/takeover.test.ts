@@ -407,16 +407,3 @@ test('a recovery waits for room on its receiver, says so, and goes on once there
     disk.foreignBytes = 0;
     expect(await votersOnceWhole(cluster)).toEqual([1, 2]);
   }));
-
-test('at feature level 8, only an operator recovers, and acks=all waits for the second copy', () =>
-  withTopic([1, 3], { ...HEALING, featureLevel: 8 }, async (cluster) => {
-    const release = holdCopies(cluster, 1, 2);
-    cluster.sim(3).kill();
-    await cluster.sleep(20_000);
-    expect(replicaOn(cluster, 1).leader).toBe(0);
-    await cluster.admin().recoverUnclean('t', 0, { allow: 'no-loss', without: [3] });
-    expect(await isWritable(cluster)).toBe(false);
-    release();
-    expect(await votersOnceWhole(cluster)).toEqual([1, 2]);
-    expect(await isWritable(cluster)).toBe(true);
-  }));

@@ -272,20 +272,3 @@ test('it needs the right to produce', () =>
     await running().machine.serve(pack(['purge', 0]), (right) => rights.push(right));
     expect(rights).toEqual(['produce']);
   }));
-
-test('below feature level 12, a purge and an ordered append are refused alone, and the machine keeps its version', () =>
-  simulate(
-    async ({ table, running }) => {
-      const append = (ordered) => table.streams('events', { ordered }).append([{ stream: 'a', values: [''] }]);
-      const calls = [append(false), append(true), table.put('a', ''), table.purge()];
-      const errors = await Promise.all(calls.map((call) => call.then(() => 'ok', String)));
-      expect(errors).toEqual([
-        'ok',
-        expect.stringContaining('ordered streams need feature level 12'),
-        'ok',
-        expect.stringContaining('purges need feature level 12'),
-      ]);
-      expect(running().version).toBe(3);
-    },
-    { options: { featureLevel: 11 } },
-  ));

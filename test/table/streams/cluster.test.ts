@@ -81,26 +81,6 @@ test('reading a stream needs consume, and changing it needs produce', async () =
   expect(await codeOf(streams.follow('a').next())).toBe('NOT_AUTHORIZED');
 });
 
-test('below feature level 11 an append is refused alone, and the machine keeps its version', async () => {
-  const { cluster, table } = await simulateTable(1, { featureLevel: 10 });
-  const streams = table.streams('events');
-  const calls = [
-    table.put('a', ''),
-    streams.append([to('a', '')]),
-    streams.deleteBefore('a', 1),
-    table.clear(),
-    streams.read('a'),
-  ];
-  expect(await Promise.all(calls.map(codeOf))).toEqual([
-    'ok',
-    'UNSUPPORTED_VERSION',
-    'UNSUPPORTED_VERSION',
-    'ok',
-    'ok',
-  ]);
-  expect(cluster.node(1).machine('kv', 0).local.version).toBe(2);
-});
-
 test('malformed appends never reach the log', async () => {
   const { cluster, table } = await simulateTable(1);
   await table.streams('events').append([to('a', '')]);

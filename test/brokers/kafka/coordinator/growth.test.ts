@@ -115,14 +115,11 @@ test('stored groups and open transactions keep their coordinators, and new ones 
   expect(await init(OLD)).toMatchObject({ producerId: old.producerId, producerEpoch: 1 });
 });
 
-test.each([
-  [9, 12],
-  [8, 6],
-])('at feature level %i, a new cluster of nine nodes has %i coordinators of each kind', async (featureLevel, count) => {
-  const { counts } = await start(9, { featureLevel });
+test('a new cluster of nine nodes has twelve coordinators of each kind', async () => {
+  const { counts } = await start(9);
   await (await begin(NEW, 8)).commit();
   await sleep(65_000);
-  expect([await offsetOf(NEW), counts()]).toEqual([8, [count, count]]);
+  expect([await offsetOf(NEW), counts()]).toEqual([8, [12, 12]]);
 });
 
 test.each([

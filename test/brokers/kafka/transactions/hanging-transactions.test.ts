@@ -1,17 +1,15 @@
-/** Transactions that are open at a participant without their coordinator knowing, as after restoring a backup of feature level 4. */
-import { join } from 'node:path';
+/** Transactions that are open at a participant without their coordinator knowing, as after restoring a backup that is no consistent cut. */
 import { expect, test } from 'vitest';
 import { GROUP_TOPIC, TRANSACTION_TOPIC } from '../../../../src/brokers/kafka/coordinator/coordinator-topic.js';
 import { partitionOf } from '../../../../src/brokers/kafka/coordinator/homes.js';
 import { FindCoordinator } from '../../../../src/brokers/kafka/protocol/apis/groups.js';
 import { EndTxn, InitProducerId } from '../../../../src/brokers/kafka/protocol/apis/transactions.js';
 import { hangingTransactions } from '../../../../src/brokers/kafka/transactions/hanging-transactions.js';
-import { createBackup, decodeRead } from '../../../../src/main.js';
-import { temporaryDirectory } from '../../../temporary-directory.js';
+import { decodeRead } from '../../../../src/main.js';
 import { until, useKafka } from '../support/cluster.js';
 import { batchOf, produce } from '../support/records.js';
 
-const kafka = useKafka({ node: { featureLevel: 4 } });
+const kafka = useKafka();
 
 async function coordinatorOf({ name }, key: string) {
   const client = await kafka.connect();
@@ -83,13 +81,4 @@ test('offsets that a hanging transaction left pending in a group are dropped', a
   await sweepTwice();
   await until('they are decided', () => offsets.pending.size === 0);
   expect(offsets.committed.size).toBe(0);
-});
-
-test('a backup that is not a consistent cut copies the transaction coordinators after all their participants', async () => {
-  await kafka.createTopic();
-  await coordinatorOf(GROUP_TOPIC, 'billing');
-  await initialized('backed-up');
-  const { logs } = await createBackup({ node: kafka.nodes[0], directory: join(temporaryDirectory(), 'backup') });
-  const topics = [...new Set(logs.map(({ topic }) => topic))];
-  expect(topics.slice(-2)).toEqual([TRANSACTION_TOPIC.name, '__controller']);
 });
