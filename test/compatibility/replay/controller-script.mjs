@@ -57,6 +57,8 @@ export function controllerScript(log) {
   log.pin('new nodes');
   if (level >= 7) log.submit({ type: 'end-share', node: added });
   log.pin('a drain');
+  const grown = [...SIX, early];
+  create('grown', { partitions: 9, nodes: { all: grown, up: grown } });
   if (level >= 4) {
     const from = log.machine.topicOf(plain).partitions[0].map(([id]) => id);
     log.submit({ type: 'reassign', topicId: plain, partition: 0, from, to: [1, 4, 6] });
