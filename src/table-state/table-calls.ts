@@ -221,10 +221,6 @@ export function isStaging([kind]: Call): boolean {
   return kind === 'stage' || kind === 'piece' || kind === 'commit';
 }
 
-export function isStreamCall([kind]: Call): boolean {
-  return kind === 'append' || kind === 'trim';
-}
-
 /** The length of the largest value that a call writes; −1 if it writes none. A mark does not count, since it replaces a record. */
 export function largestValue([kind, first, second, , , appends]: Call): number {
   if (kind === 'piece') return Infinity;

@@ -12,11 +12,9 @@ import {
   type Call,
   type CallsRequest,
   isStaging,
-  isStreamCall,
   isWrite,
   largestValue,
   MAX_CALLS,
-  needsLevel9,
   type Read,
   type Refusal,
   type Replies,
@@ -25,8 +23,8 @@ import {
   type Sent,
   SMALL_VALUE_BYTES,
 } from '../table-state/table-calls.js';
-import { featureOf, needsLevel, newestFeatureOf, type TableFeature } from '../table-state/table-features.js';
-import { GOODBYE_MS, isOldLeader, randomId, type TableLink } from './table-link.js';
+import { featureOf, type TableFeature } from '../table-state/table-features.js';
+import { GOODBYE_MS, randomId, type TableLink } from './table-link.js';
 
 /** A request takes no further call beyond this size. Reading one of its values later means checking all of it. */
 const REQUEST_BYTES = 272 * 1024;
@@ -76,8 +74,8 @@ export interface Task {
   readonly isAlone?: boolean;
   /** Gives the first call, when it is about to be sent. */
   first(): Prepared;
-  /** Takes an answer, and gives the next call, if any. @param mayPin false if the leader keeps no pins */
-  next?(answer: Answer, mayPin: boolean): Prepared | undefined | Promise<Prepared | undefined>;
+  /** Takes an answer, and gives the next call, if any. */
+  next?(answer: Answer): Prepared | undefined | Promise<Prepared | undefined>;
 }
 
 /** The leader accepts or refuses all calls of one kind alike. */
@@ -203,10 +201,10 @@ export class CallQueue {
   async #send(calls: readonly Prepared[]): Promise<void> {
     try {
       const session = calls.some(({ kind }) => kind !== 'read') ? await this.#openSession() : undefined;
-      const { results, mayPin } = await this.#exchange(calls, session);
+      const results = await this.#exchange(calls, session);
       const answers = results.map((result) => ('code' in result ? result : answerOf(result)));
       const isWhole = answers.every((answer) => answer !== undefined);
-      await this.#deliver(isWhole ? answers : await this.#fetchLarge(results, session), mayPin);
+      await this.#deliver(isWhole ? answers : await this.#fetchLarge(results, session));
     } catch (error) {
       const { code, message } = error as VarveError;
       if (this.#session?.isInDoubt) {
@@ -225,37 +223,26 @@ export class CallQueue {
   }
 
   /** @returns the results of the first calls; none if the session had ended before */
-  async #exchange(
-    calls: readonly Prepared[],
-    session: Session | undefined,
-  ): Promise<{ results: (Result<Sent> | Refusal)[]; mayPin: boolean }> {
-    let mayPin = calls.some(({ kind }) => kind === 'read');
-    const results = await this.#request(calls, session, mayPin).catch((error: unknown) => {
-      if (isOldLeader(error) && isStaging(calls[0]!.call)) throw needsLevel9(this.link.name);
-      if (isOldLeader(error) && calls.some(({ call }) => isStreamCall(call)))
-        throw needsLevel(this.link.name, newestFeatureOf(calls.map(({ call }) => call)));
-      if (!isOldLeader(error) || !mayPin) throw error;
-      mayPin = false;
-      return this.#request(calls, session, mayPin);
-    });
+  async #exchange(calls: readonly Prepared[], session: Session | undefined): Promise<(Result<Sent> | Refusal)[]> {
+    const results = await this.#request(calls, session);
     if (results === 'ended') {
       if (session!.isInDoubt)
         throw new VarveError('SESSION_EXPIRED', `table "${this.link.name}": the session has expired`);
       this.#session = undefined;
-      return { results: [], mayPin };
+      return [];
     }
     if (session !== undefined) {
       session.sequence++;
       session.isInDoubt = false;
     }
     this.#maxCalls = Math.min(MAX_CALLS, 2 * (results.length < calls.length ? results.length : this.#maxCalls));
-    return { results, mayPin };
+    return results;
   }
 
-  #request(prepared: readonly Prepared[], session: Session | undefined, withPins: boolean): Promise<Replies['calls']> {
+  #request(prepared: readonly Prepared[], session: Session | undefined): Promise<Replies['calls']> {
     const tag = session === undefined ? null : ([session.id, session.nonce, session.sequence] as const);
     const calls = prepared.map(({ call }) => call);
-    const pins = withPins ? prepared.map(({ pin = 0 }) => pin) : undefined;
+    const pins = prepared.some(({ kind }) => kind === 'read') ? prepared.map(({ pin = 0 }) => pin) : undefined;
     const request: CallsRequest = pins === undefined ? ['calls', tag, calls] : ['calls', tag, calls, pins];
     const encode = (): Buffer => {
       const writer = this.#writer;
@@ -293,12 +280,12 @@ export class CallQueue {
     return fetched;
   }
 
-  async #deliver(answers: readonly (Answer | Refusal)[], mayPin: boolean): Promise<void> {
+  async #deliver(answers: readonly (Answer | Refusal)[]): Promise<void> {
     for (const [i, pending] of this.#pending.splice(0, answers.length).entries()) {
       const answer = answers[i]!;
       try {
         if ('code' in answer) throw new VarveError(answer.code, answer.message);
-        const next = pending.task.next?.(answer, mayPin);
+        const next = pending.task.next?.(answer);
         pending.prepared = next instanceof Promise ? await next : next;
         if (pending.prepared === undefined) pending.resolve(answer);
         else this.#pending.unshift(pending);

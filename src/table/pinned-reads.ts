@@ -10,7 +10,7 @@ import { type Answer, type Found, fetchAnswer } from './answers.js';
 import { type CallQueue, prepareRead } from './call-queue.js';
 import { MAX_CALLS, PAGE_KEYS, type Range, type Read } from '../table-state/table-calls.js';
 import { rangeAfter } from './table-iterator.js';
-import { GOODBYE_MS, isOldLeader, randomId } from './table-link.js';
+import { GOODBYE_MS, randomId } from './table-link.js';
 
 export interface SnapshotOption {
   readonly snapshot?: AbstractSnapshot | undefined;
@@ -120,8 +120,6 @@ export class PinnedReads {
       );
       const answer = reply === 'lost' ? reply : await fetchAnswer(link, reply);
       if (answer !== 'lost') return answer;
-    } catch (error) {
-      if (!isOldLeader(error)) throw error;
     } finally {
       this.#reading--;
       this.#waiting.shift()?.();
@@ -152,14 +150,7 @@ export class PinnedReads {
       return getRest(keys, withValues, [], (page) => pin.read(page)).finally(() => pin.release());
     }
     const id = ++this.#lastId;
-    const found: Found[] = [];
-    const { revision } = await this.queue.run({
-      first: () => prepareRead(['get', first, withValues], id),
-      next({ isPartial, found: more }, mayPin) {
-        found.push(...more);
-        return mayPin || !isPartial ? undefined : prepareRead(['get', pageOf(keys, found.length), withValues], id);
-      },
-    });
+    const { revision, found } = await this.queue.add(prepareRead(['get', first, withValues], id));
     if (found.length === keys.length) return { revision, isPartial: false, found };
     return getRest(keys, withValues, found, (page) => this.readAt(id, revision, page)).finally(() => this.release(id));
   }
@@ -189,7 +180,6 @@ export class Pin {
   /** The call that takes the pin. An iterator's first page takes its place, if it is asked for before the call is sent. */
   #call: Read | undefined;
   readonly #taken: Promise<Answer>;
-  #isSupported = true;
   #readAt = 0;
 
   constructor(reads: PinnedReads, id: number, isExplicit: boolean) {
@@ -200,10 +190,6 @@ export class Pin {
       first: () => {
         this.#call ??= NO_KEYS;
         return prepareRead(this.#call, id);
-      },
-      next: (_, mayPin) => {
-        this.#isSupported = mayPin;
-        return undefined;
       },
     });
     // The reads report a failure.
@@ -217,15 +203,8 @@ export class Pin {
       this.#call = read;
       return this.#taken;
     }
-    const { queue } = this.reads;
     const { revision } = await this.#taken;
-    if (this.#isSupported) return this.reads.readAt(this.#id, revision, read, mayBeText);
-    // Iterators go on working through a rolling upgrade, as they did before it.
-    if (!this.#isExplicit) return queue.add(prepareRead(read));
-    throw new VarveError(
-      'UNSUPPORTED_VERSION',
-      `table "${queue.link.name}": its leader has no snapshots: upgrade all nodes`,
-    );
+    return this.reads.readAt(this.#id, revision, read, mayBeText);
   }
 
   /** Keeps the pin from expiring while its reader works through a page. The next read reports a failure. */

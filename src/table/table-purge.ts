@@ -3,9 +3,7 @@ import { abortable, checkSignal } from '../concurrency/abort.js';
 import { checkCallback, checkOptionNames } from '../errors/arguments.js';
 import { VarveError } from '../errors/errors.js';
 import type { PurgeProgress } from '../table-state/table-calls.js';
-import { needsLevel } from '../table-state/table-features.js';
 import type { CallQueue } from './call-queue.js';
-import { isOldLeader } from './table-link.js';
 
 /** Settings of `Table.purge`. */
 export interface PurgeOptions {
@@ -23,9 +21,7 @@ export async function purge(queue: CallQueue, options: PurgeOptions): Promise<vo
   const { link } = queue;
   await abortable(queue.settled(), signal);
   for (let ticket = 0; ; ) {
-    const reply = await abortable(link.send(['purge', ticket]), signal).catch((error: unknown) => {
-      throw isOldLeader(error) && !signal?.aborted ? needsLevel(link.name, 'table-purges') : error;
-    });
+    const reply = await abortable(link.send(['purge', ticket]), signal);
     if ('code' in reply) throw new VarveError(reply.code, reply.message);
     const [given, progress] = reply;
     onProgress?.({ ...progress });

@@ -9,14 +9,13 @@ import { type Answer, type Found, fetchAnswer } from './answers.js';
 import {
   type Cursor,
   type Delivery,
-  type Item,
   MAX_CALLS,
   type PollRequest,
   type Refusal,
   type Result,
   type Sent,
 } from '../table-state/table-calls.js';
-import { isOldLeader, randomId, type TableLink } from './table-link.js';
+import { randomId, type TableLink } from './table-link.js';
 
 /** Longer than the leader keeps a poll waiting, which `requestTimeoutMs` need not be. */
 const WAIT = { timeoutMs: 10_000 };
@@ -119,9 +118,7 @@ export class WatchPolls {
       await turn(this.#link.environment);
       if (this.#waiters.size === 0) break;
       try {
-        await this.#poll().catch((error: unknown) =>
-          isOldLeader(error) ? this.#pollOldLeader() : Promise.reject(error),
-        );
+        await this.#poll();
       } catch (error) {
         if (!isTimeout(error)) this.#rejectAll(error);
         this.#regroup();
@@ -165,25 +162,8 @@ export class WatchPolls {
 
   #deliver([all, steps, receivers]: Delivery): void {
     for (const [ids, indexes] of receivers) {
-      const result = selected(all, (items) => indexes.map((index) => items[index]!));
+      const result = selected(all, indexes);
       for (const id of ids) this.#take(id)?.resolve({ result, steps });
-    }
-  }
-
-  /** A leader of 0.4.0 takes one prefix in a poll. So the handle watches all keys from the earliest cursor, and filters them. */
-  async #pollOldLeader(): Promise<void> {
-    this.#regroup();
-    const waiters = [...this.#waiters.values()];
-    if (waiters.length === 0) return;
-    const earliest = waiters.reduce((least, { cursor: [after] }) => Math.min(least, after), Infinity);
-    const all = await this.#link.send(['watch', Buffer.alloc(0), earliest], WAIT);
-    const [reached] = 'code' in all ? [earliest] : all;
-    for (const { id, prefix, cursor } of waiters) {
-      const [after] = cursor;
-      if (after > reached) continue;
-      const isWanted = ([key, , revision]: Item<Sent>): boolean =>
-        revision > after && prefix.equals(key!.subarray(0, prefix.length));
-      this.#take(id)?.resolve({ result: selected(all, (items) => items.filter(isWanted)), steps: 0 });
     }
   }
 
@@ -215,10 +195,10 @@ export class WatchPolls {
 }
 
 /** One watch's part of a result for several. */
-function selected(all: Page['result'], select: (items: Item<Sent>[]) => Item<Sent>[]): Page['result'] {
+function selected(all: Page['result'], indexes: readonly number[]): Page['result'] {
   if ('code' in all) return all;
   const [revision, isPartial, items] = all;
-  return [revision, isPartial, select(items)];
+  return [revision, isPartial, indexes.map((index) => items[index]!)];
 }
 
 function isTimeout(error: unknown): boolean {
