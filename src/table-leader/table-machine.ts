@@ -29,8 +29,6 @@ import {
   itemsOf,
   type Location,
   largestValue,
-  lengthOf,
-  MAX_CALL_BYTES,
   PACKED_VERSION,
   type Piece,
   type Place,
@@ -73,8 +71,6 @@ export const TABLE_MACHINE_OPTIONS: Required<MachineOptions> = { snapshotBytes: 
 
 /** Above this many sessions, the one that has been idle longest is ended. Its handle opens another with its next write. */
 const MAX_SESSIONS = 4096;
-/** A handle of 0.4.0 needs each revision in one reply, which may have this size. An item takes up to 32 bytes besides its content. */
-const OLD_REPLY = { bytes: 4 * MAX_CALL_BYTES, itemBytes: 32 };
 /** The index of an `Item`'s value, which the leader replaces in place. */
 const ITEM_VALUE = 1;
 const ITEM_EXPIRY = 3;
@@ -233,10 +229,6 @@ export class TableMachine extends TableState {
       }
       case 'calls':
         return this.#calls(request, encode);
-      case 'watch': {
-        const [, prefix, after] = request;
-        return this.#watchForOldHandle(prefix, after);
-      }
       case 'poll':
         return this.#poll(request);
       case 'interrupt': {
@@ -287,11 +279,11 @@ export class TableMachine extends TableState {
   }
 
   async #calls(request: CallsRequest, encode: () => Buffer): Promise<Replies['calls']> {
-    const [, session, calls, pins] = request;
+    const [, session, calls] = request;
     const outcomes = await (session === null ? this.#read(request) : this.#submit(session, calls, encode()));
     if (outcomes === 'ended') return outcomes;
     const results = outcomes.map((outcome) => (typeof outcome === 'string' ? this.#refusal(outcome) : outcome));
-    return this.#withValues(pins === undefined ? results.map((result) => this.#forOldHandle(result)) : results);
+    return this.#withValues(results);
   }
 
   async #read(request: CallsRequest): Promise<Outcome[]> {
@@ -380,23 +372,6 @@ export class TableMachine extends TableState {
     const [token, quietTo, deliveries] = reply;
     const results = await this.#withValues(deliveries.map(([result]) => result));
     return [token, quietTo, deliveries.map(([, steps, receivers], i): Delivery => [results[i]!, steps, receivers])];
-  }
-
-  async #watchForOldHandle(prefix: Buffer, after: number): Promise<Replies['watch']> {
-    const result = await this.#watches.pollAlone(this.#running, prefix, after);
-    return (await this.#withValues([this.#forOldHandle(result)]))[0]!;
-  }
-
-  /** Refuses a result that a handle of 0.4.0 would misread, or could not receive. */
-  #forOldHandle(result: Result<Location> | Refusal): Result<Location> | Refusal {
-    let bytes = 0;
-    for (const [key, value] of itemsOf(result)) {
-      bytes += OLD_REPLY.itemBytes + (key?.length ?? 0);
-      if (value !== null) bytes += isLarge(value) ? Infinity : lengthOf(value);
-    }
-    if (bytes <= OLD_REPLY.bytes) return result;
-    const message = `table "${this.#host.name}": this client cannot read a large value or batch: upgrade it`;
-    return { code: 'UNSUPPORTED_VERSION', message };
   }
 
   /**

@@ -13,15 +13,7 @@ import type { RunningMachine } from '../machine/running-machine.js';
 import type { Change } from '../table-state/change-history.js';
 import { keyOf } from '../table-state/key-map.js';
 import { PrefixMap } from './prefix-map.js';
-import type {
-  Cursor,
-  Delivery,
-  Location,
-  PollReply,
-  PollRequest,
-  Refusal,
-  Result,
-} from '../table-state/table-calls.js';
+import type { Cursor, Delivery, Location, PollReply, PollRequest, Refusal } from '../table-state/table-calls.js';
 import { WORK } from '../table-state/table-reads.js';
 import type { TableState } from '../table-state/table-state.js';
 
@@ -73,8 +65,6 @@ export class WatchGroups {
   readonly #idle = new PrefixMap<Set<Watch>>();
   /** The revision at which all polls were last made due, and the changes and the bytes of commands since. */
   #reported = { revision: 0, changes: 0, bytes: 0 };
-  /** The last group of `pollAlone`. Those of handles have no negative ids. */
-  #loneGroup = 0;
 
   constructor(state: TableState, host: WatchHost) {
     this.#state = state;
@@ -83,34 +73,17 @@ export class WatchGroups {
 
   /** Waits until some of the group's watches have changes, or the poll is due. @throws as `RunningMachine.query` */
   async poll(running: RunningMachine<TableState>, request: PollRequest): Promise<PollReply<Location>> {
-    const [, id, token, , , mayWait] = request;
+    const [, , token, , , mayWait] = request;
     if (token === 0 && this.#isFull) return this.#overloaded;
     const group = await running.query(() => this.#accept(request));
     if (group === undefined) return 'lost';
     for (; ; await this.#changed(group)) {
-      const { deliveries, quietTo } = await running.inspect(() => this.#collect(group, id >= 0));
+      const { deliveries, quietTo } = await running.inspect(() => this.#collect(group));
       if (!this.#has(group)) return 'lost';
       if (mayWait && !group.isDue && deliveries.length === 0 && group.cohorts.size === 0) continue;
       group.isDue = false;
       return [group.token, quietTo, deliveries];
     }
-  }
-
-  /** Polls for one watch in whole revisions, as handles of 0.4.0 do. */
-  async pollAlone(
-    running: RunningMachine<TableState>,
-    prefix: Buffer,
-    after: number,
-  ): Promise<Result<Location> | Refusal> {
-    const id = --this.#loneGroup;
-    const reply = await this.poll(running, ['poll', id, 0, [[0, prefix, [after, 0]]], [], true]);
-    if (this.#groups.has(id)) this.#drop(this.#groups.get(id)!);
-    if (reply === 'lost') return [after, false, []];
-    if ('code' in reply) return reply;
-    const [, quietTo, [delivery]] = reply;
-    if (delivery === undefined) return [quietTo, false, []];
-    const [result] = delivery;
-    return result;
   }
 
   /** Makes a group's poll return, or its next one if none is waiting. */
@@ -199,10 +172,9 @@ export class WatchGroups {
 
   /**
    * Reads the history for the cohorts that fit into one reply.
-   * @param mayCut whether a delivery may end within a bulk revision
    * @returns also the revision up to which the watches that remain have no changes
    */
-  #collect(group: WatchGroup, mayCut: boolean): { deliveries: Delivery<Location>[]; quietTo: number } {
+  #collect(group: WatchGroup): { deliveries: Delivery<Location>[]; quietTo: number } {
     const deliveries: Delivery<Location>[] = [];
     if (group.refused.length > 0) deliveries.push([this.#overloaded, 0, [[group.refused.splice(0), []]]]);
     let quietTo = this.#state.revision;
@@ -213,7 +185,7 @@ export class WatchGroups {
         quietTo = Math.min(quietTo, after);
       } else {
         group.cohorts.delete(name);
-        if (cohort.watches.size > 0) work += this.#serve(cohort, mayCut, deliveries);
+        if (cohort.watches.size > 0) work += this.#serve(cohort, deliveries);
       }
     }
     return { deliveries, quietTo };
@@ -228,7 +200,7 @@ export class WatchGroups {
   }
 
   /** Answers each watch of a cohort, or makes it idle. @returns the work that this took */
-  #serve({ cursor, watches }: Cohort, mayCut: boolean, deliveries: Delivery<Location>[]): number {
+  #serve({ cursor, watches }: Cohort, deliveries: Delivery<Location>[]): number {
     const { history, revision } = this.#state;
     const [after, steps] = cursor;
     if (after < history.floor || after > revision) {
@@ -242,7 +214,7 @@ export class WatchGroups {
       if (prefix.watches.length === 0) prefixes.push(prefix);
       prefix.watches.push(watch);
     }
-    const { items, next, work } = history.read(cursor, mayCut, (key, item) => {
+    const { items, next, work } = history.read(cursor, (key, item) => {
       const matches = byPrefix.matching(key);
       for (const match of matches) match.items.push(item);
       return matches.length > 0;

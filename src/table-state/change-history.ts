@@ -106,14 +106,12 @@ export class ChangeHistory {
   }
 
   /**
-   * Reads a page of changes, in whole steps.
-   * @param mayCut whether the page may end within a bulk revision
+   * Reads a page of changes, in whole steps. It may end within a bulk revision.
    * @param isWanted gets each key, and the index that its item would have
    * @returns `next` unless the page reaches the end of the history
    */
   read(
     [after, seenSteps]: Cursor,
-    mayCut: boolean,
     isWanted: (key: string, item: number) => boolean,
   ): { items: Item<Location>[]; next?: Cursor; work: number } {
     invariant(after >= this.floor, 'a watch reads only the changes that are kept');
@@ -124,7 +122,7 @@ export class ChangeHistory {
       if (work >= WORK) {
         const complete = changes[0]!.revision - 1;
         const steps = i - this.#indexAfter(complete);
-        if (steps === 0 || mayCut) return { items, next: [complete, steps], work };
+        return { items, next: [complete, steps], work };
       }
       for (const { key, revision, value } of changes) {
         work += TOUCH_WORK;

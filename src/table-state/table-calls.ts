@@ -92,8 +92,7 @@ export type SessionTag = readonly [...SessionKey, sequence: number];
 
 /**
  * A request with calls. `pins` has a pin id for each call, or 0. Under that id, the leader keeps the revision that a `scan` or a partial
- * `get` has read, for further pages. Replicas of 0.4.0 ignore `pins`, and leaders of 0.4.0 refuse it. Handles of 0.4.0 never send it, and
- * cannot read large values.
+ * `get` has read, for further pages. A request without a read needs no `pins`.
  */
 export type CallsRequest = readonly ['calls', SessionTag | null, readonly Call[], pins?: readonly number[]];
 
@@ -135,12 +134,11 @@ export interface PurgeProgress {
   readonly waitingFor: readonly number[];
 }
 
-/** Each request may be repeated. 0.4.0 knows only the first four. Only a local handle may ask for values `asText`. */
+/** Each request may be repeated. Only a local handle may ask for values `asText`. */
 export type Request =
   | readonly ['open', nonce: number]
   | readonly ['end', ...SessionKey]
   | CallsRequest
-  | readonly ['watch', prefix: Buffer, after: number]
   | PollRequest
   | readonly ['interrupt', group: number]
   | readonly ['read', pin: number, revision: number, Read, asText?: true]
@@ -154,7 +152,6 @@ export interface Replies {
   open: number;
   end: null;
   calls: (Result<Sent> | Refusal)[] | 'ended';
-  watch: Result<Sent> | Refusal;
   poll: PollReply;
   interrupt: null;
   read: Result<Sent> | Refusal | 'lost';
@@ -301,6 +298,7 @@ const isRequest = tagged({
   open: [isCount],
   end: [isCount, isCount],
   calls: [or(null, tuple(isCount, isCount, isCount)), listOf(isCall, MAX_CALLS), or(undefined, isIds)],
+  // It is recognized only to be refused: see `isFromOldHandle`.
   watch: [isKey, isCount],
   poll: [isCount, isCount, listOf(tuple(isCount, isKey, tuple(isCount, isCount)), MAX_CALLS), isIds, isFlag],
   interrupt: [isCount],
@@ -319,8 +317,25 @@ function isConsistent([, session, calls]: CallsRequest): boolean {
   return calls.some(isWrite) === (session !== null) && (calls.length === 1 || !calls.some(isStaging));
 }
 
-/** Decodes and checks a request, since a command that cannot be applied would stop every replica. @throws VarveError INVALID_ARGUMENT */
+/** A handle of 0.4.0 reads without pins, and watches with a request of its own. It would misread a large value. */
+function isFromOldHandle(request: Request | readonly ['watch']): boolean {
+  if (request[0] !== 'calls') return request[0] === 'watch';
+  const [, , calls, pins] = request;
+  return pins === undefined && !calls.every(isWrite);
+}
+
+/**
+ * Decodes and checks a request, since a command that cannot be applied would stop every replica.
+ * @throws VarveError INVALID_ARGUMENT, UNSUPPORTED_VERSION
+ */
 export function readRequest(bytes: Buffer): Request {
+  const request = decodeRequest(bytes);
+  if (isFromOldHandle(request))
+    throw new VarveError('UNSUPPORTED_VERSION', 'this client is too old to read a table: upgrade its Varve package');
+  return request;
+}
+
+function decodeRequest(bytes: Buffer): Request {
   let cause: unknown;
   try {
     const request = bytes.length <= MAX_CALL_BYTES + 64 && isPlainMsgpack(bytes) && (unpack(bytes) as Request);

@@ -31,7 +31,6 @@ export const REQUEST_FEATURES: Readonly<Record<Request[0], TableFeature>> = {
   open: 'tables',
   end: 'tables',
   calls: 'tables',
-  watch: 'tables',
   poll: 'tables',
   interrupt: 'tables',
   read: 'tables',

@@ -93,7 +93,10 @@ test('malformed requests and plain commands never reach the log', async () => {
   const call = (body: Buffer, operation = 'table') =>
     codeOf(connection.request(FrameType.MachineCall, ['kv', 0, log.topicId, crcOf(body), [operation]], [body]));
   const key = Buffer.from('a');
-  expect(await call(pack(['calls', null, [['get', [key], true]]]))).toBe('ok');
+  expect(await call(pack(['calls', null, [['get', [key], true]], [0]]))).toBe('ok');
+  // These are the requests of a handle of 0.4.0.
+  expect(await call(pack(['calls', null, [['get', [key], true]]]))).toBe('UNSUPPORTED_VERSION');
+  expect(await call(pack(['watch', key, 0]))).toBe('UNSUPPORTED_VERSION');
   const writes = [[key, 'text'], [key, key, -1], [7]].map((operation) => [
     'calls',
     [0, 0, 0],

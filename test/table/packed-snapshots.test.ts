@@ -68,7 +68,7 @@ test.each([true, false])('the history keeps each kind of change through a snapsh
   const [history, copy] = [new ChangeHistory(), new ChangeHistory()];
   history.add({ offset: 9, time: 1, input: 2, changes });
   for (const part of history.parts(isPacked)) copy.restore(unpack(pack(part)));
-  const { items } = copy.read([0, 0], true, () => true);
+  const { items } = copy.read([0, 0], () => true);
   expect(items.map(([key, value, revision]) => ({ key: key.toString('latin1'), revision, value }))).toEqual(changes);
   copy.trim(1, 2, history.memoryBytes);
   expect([copy.floor, copy.memoryBytes]).toEqual([0, history.memoryBytes]);
