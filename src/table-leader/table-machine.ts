@@ -29,7 +29,6 @@ import {
   itemsOf,
   type Location,
   largestValue,
-  PACKED_VERSION,
   type Piece,
   type Place,
   type PollRequest,
@@ -254,10 +253,6 @@ export class TableMachine extends TableState {
         return this.#purger.respond(ticket);
       }
     }
-  }
-
-  protected override get packsSnapshots(): boolean {
-    return this.#running.version >= PACKED_VERSION;
   }
 
   protected override onPin(pin: number, session: SessionInfo | undefined): void {

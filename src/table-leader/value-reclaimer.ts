@@ -274,9 +274,7 @@ export class ValueReclaimer {
   get #wantsEarlySnapshot(): boolean {
     const { space, stateBytes } = this.#state;
     const isPaused = this.#pause.rounds >= PAUSED.rounds && this.#pause.written === space.written;
-    // `#earlySnapshot` adds its size to the dead bytes through a `tick` command, and replicas of earlier releases may ignore that size. So
-    // all nodes must be upgraded first.
-    if (!isPaused || this.#isDiskLow || !this.#gate.allows('packed-tables')) return false;
+    if (!isPaused || this.#isDiskLow) return false;
     return space.written - this.snapshotAt > Math.max(PAUSED.share * stateBytes, this.#segmentBytes);
   }
 
@@ -290,8 +288,6 @@ export class ValueReclaimer {
   }
 
   async #snapshot(): Promise<void> {
-    // If the upgrade fails, this snapshot has the earlier form, and the next one tries again.
-    if (this.#gate.allows('packed-tables')) await this.#gate.enable('packed-tables').catch(() => {});
     const { written } = this.#state.space;
     const { next } = this.#running;
     if ((this.#trimming?.logStart ?? 0) <= this.#host.log.start)

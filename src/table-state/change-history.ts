@@ -2,7 +2,7 @@
 import { invariant } from '../errors/errors.js';
 import { bytesOf, keyOf } from './key-map.js';
 import { type Change, packChanges, unpackChanges } from './packed-changes.js';
-import { type Cursor, type Item, isLarge, type Location, lengthOf, offsetOf, positionOf } from './table-calls.js';
+import type { Cursor, Item, Location } from './table-calls.js';
 import { TOUCH_WORK, WORK, workOf } from './table-reads.js';
 import { countWhile } from './value-space.js';
 
@@ -36,7 +36,7 @@ interface PackedStep extends Omit<Step, 'changes'> {
 }
 
 /**
- * A change in an unpacked snapshot. Its value is in the command at the step's offset, unless `elsewhere` is given. A deletion has the
+ * A change in a flat snapshot, which is only read. Its value is in the command at the step's offset, unless `elsewhere` is given. A deletion has the
  * length −1.
  */
 type FlatChange = readonly [key: Buffer, revision: number, position: number, length: number, elsewhere?: Location];
@@ -135,8 +135,8 @@ export class ChangeHistory {
   }
 
   /** The history as it is at this call. */
-  parts(isPacked = false): Iterable<HistoryPart> {
-    return partsOf(this.#steps.slice(this.#first) as PackedStep[], isPacked);
+  parts(): Iterable<HistoryPart> {
+    return partsOf(this.#steps.slice(this.#first) as PackedStep[]);
   }
 
   restore(part: HistoryPart): void {
@@ -160,17 +160,9 @@ export class ChangeHistory {
   }
 }
 
-function* partsOf(steps: readonly PackedStep[], isPacked: boolean): Generator<HistoryPart> {
-  for (const { offset, time, input, lastRevision, memoryBytes, changes } of steps) {
-    if (isPacked) yield ['changes', [offset, time, input, lastRevision, memoryBytes, changes]];
-    else yield ['step', [offset, time, input, unpackChanges(changes).map((change) => encodeChange(change, offset))]];
-  }
-}
-
-function encodeChange({ key, revision, value }: Change, stepOffset: number): FlatChange {
-  if (value === null) return [bytesOf(key), revision, 0, -1];
-  if (isLarge(value) || offsetOf(value) !== stepOffset) return [bytesOf(key), revision, 0, 0, value];
-  return [bytesOf(key), revision, positionOf(value), lengthOf(value)];
+function* partsOf(steps: readonly PackedStep[]): Generator<HistoryPart> {
+  for (const { offset, time, input, lastRevision, memoryBytes, changes } of steps)
+    yield ['changes', [offset, time, input, lastRevision, memoryBytes, changes]];
 }
 
 function decodeChange([key, revision, position, length, elsewhere]: FlatChange, stepOffset: number): Change {

@@ -4,7 +4,7 @@
  * `freeze` gives a view of the present keys in constant time. It begins a new generation, and a page of an earlier one is copied
  * before it is changed. So a view costs only the pages that are written while it is held.
  */
-import { flatRunsOf, readFlatRun } from './flat-entries.js';
+import { readFlatRun } from './flat-entries.js';
 import { BTree, bytesOf, compareKeys, type KeyMap, keyMap, keyOf } from './key-map.js';
 import { KeyPage, PAGE_BYTES } from './key-page.js';
 import type { EntryCursor, Row as PageRow } from './page-entries.js';
@@ -106,11 +106,10 @@ export class KeyView {
 
   /**
    * Each part must be used before the next is asked for, and before the index changes.
-   * @param isPacked gives the pages as they are, which differ between replicas. Otherwise the parts depend on the content alone
+   * The parts hold the pages as they are, which differ between replicas.
    */
-  *parts(isPacked = false): Generator<IndexPart> {
-    if (isPacked) yield* this.#packedParts();
-    else for (const run of flatRunsOf(this.pages.values())) yield ['keys', run];
+  *parts(): Generator<IndexPart> {
+    yield* this.#packedParts();
     for (const [key, value] of this.largeValues.entries()) yield ['large', bytesOf(key), value];
   }
 

@@ -11,8 +11,6 @@ import { MAX_NUMBER_BYTES, MAX_STREAM_ID } from './stream-keys.js';
 
 /** The machine version from which batches can be staged, and `clear` is atomic. It needs feature level 9. */
 export const BULK_VERSION = 2;
-/** The machine version from which snapshots hold the index and the history as they are in memory. It needs feature level 11. */
-export const PACKED_VERSION = 3;
 /** The machine version that has the calls `append` and `trim`. It needs feature level 11. */
 export const STREAMS_VERSION = 3;
 /** The machine version from which appends to an ordered set of streams write links. It needs feature level 12. */

@@ -4,21 +4,12 @@
  */
 import { type Feature, FEATURES } from '../conventions/features.js';
 import { VarveError } from '../errors/errors.js';
-import {
-  BULK_VERSION,
-  type Call,
-  ORDER_VERSION,
-  PACKED_VERSION,
-  PURGE_VERSION,
-  type Request,
-  STREAMS_VERSION,
-} from './table-calls.js';
+import { BULK_VERSION, type Call, ORDER_VERSION, PURGE_VERSION, type Request, STREAMS_VERSION } from './table-calls.js';
 
 /** The machine version that puts each feature into effect. */
 export const VERSIONS = {
   tables: 1,
   'large-table-batches': BULK_VERSION,
-  'packed-tables': PACKED_VERSION,
   'table-streams': STREAMS_VERSION,
   'ordered-streams': ORDER_VERSION,
   'table-purges': PURGE_VERSION,
@@ -68,7 +59,6 @@ export function newestFeatureOf(calls: readonly Call[]): TableFeature {
 const SUBJECTS: Readonly<Record<TableFeature, string>> = {
   tables: 'tables',
   'large-table-batches': 'large batches',
-  'packed-tables': 'packed snapshots',
   'table-streams': 'streams',
   'ordered-streams': 'ordered streams',
   'table-purges': 'purges',

@@ -8,7 +8,7 @@
  * Version 2 adds bulk revisions: the commit of a staged batch, and a `clear` of more than a page. Either is decided by its command, and
  * then carried out in slices that no reader sees (machine/sliced-machine.ts).
  *
- * From version 3 on, snapshots are packed, and calls number and trim the records of streams (stream-writes.ts).
+ * From version 3 on, calls number and trim the records of streams (stream-writes.ts).
  *
  * From version 4 on, appends to an ordered set write links (order-keys.ts), and a purge can make the state forget its past.
  */
@@ -248,15 +248,10 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
     return this.stateBytes;
   }
 
-  snapshotParts(): Iterable<Part> {
-    return this.parts(this.packsSnapshots);
-  }
-
-  /** @param isPacked false gives the form that every release reads, which is the same on all replicas */
-  *parts(isPacked: boolean): Generator<Part> {
+  *snapshotParts(): Generator<Part> {
     invariant(!this.isApplying, 'a snapshot holds whole revisions');
     const { revision, history, space } = this;
-    const frozen = [this.index.freeze().parts(isPacked), history.parts(isPacked), this.staged.parts()];
+    const frozen = [this.index.freeze().parts(), history.parts(), this.staged.parts()];
     const holds = Array.from(this.#holds, ([session, { offset, bytes }]): StoredHold => [session, [offset, bytes]]);
     const limits = encodeLimits(this.#limits);
     yield [
@@ -273,11 +268,6 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
       else if (part[0] === 'staged') this.staged.restore(part);
       else this.index.restore(part);
     }
-  }
-
-  /** Whether `PACKED_VERSION` is in effect. */
-  protected get packsSnapshots(): boolean {
-    return false;
   }
 
   /** Called when a read asks to pin the present index. It must not change the state. */

@@ -3,6 +3,8 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
+import { TableState } from '../../src/table-state/table-state.js';
+import { contentsOf } from '../../torture/brokers/table-replicas.js';
 import { ROOT } from './release.mjs';
 import {
   MACHINES,
@@ -15,7 +17,12 @@ import {
   unpack,
 } from './replay/machine-log.mjs';
 
-const decoded = ({ whole, parts }) => (parts === undefined ? unpack(whole) : parts.map((part) => unpack(part)));
+/** The formats of snapshots have changed, so both states are compared as this code stores them. */
+function stateOf(machine) {
+  if (machine instanceof TableState) return contentsOf(machine);
+  const { whole, parts } = snapshotOf(machine);
+  return parts === undefined ? unpack(whole) : parts.map((part) => unpack(part));
+}
 
 test.each(Object.keys(MACHINES))('the log of the %s machine replays as in each release', async (name) => {
   const create = machineFactory(ROOT, name);
@@ -24,9 +31,8 @@ test.each(Object.keys(MACHINES))('the log of the %s machine replays as in each r
     for (const record of readStage(release, name)) {
       const where = `level ${level}, version ${replica.version}, offset ${replica.offset}`;
       if (record.kind === 'state') {
-        // The formats of snapshots have changed, so both states are compared as this code stores them.
         const pinned = await restore(create(), record.snapshot);
-        expect(decoded(snapshotOf(replica.machine)), `${record.name} (${where})`).toEqual(decoded(snapshotOf(pinned)));
+        expect(stateOf(replica.machine), `${record.name} (${where})`).toEqual(stateOf(pinned));
         continue;
       }
       const answer = replica.apply(record);

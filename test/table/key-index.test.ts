@@ -15,7 +15,7 @@ function restoredFrom(parts: Iterable<IndexPart>): KeyIndex {
   return index;
 }
 
-const flatBytesOf = (index: KeyIndex) => Buffer.concat(Array.from(index.parts(), (part) => pack(part)));
+const rowsOf = (index: KeyIndex) => pack(Array.from(index.range(ALL), ([key, row]) => [keyOf(key), row]));
 
 test.each(sized([1], [1, 2, 3, 4, 5]))(
   'the index, its frozen views and its snapshots agree with a map: seed %i',
@@ -77,13 +77,10 @@ test.each(sized([1], [1, 2, 3, 4, 5]))(
       const old = [];
       index.findBefore(3000, ALL, (key) => old.push(key));
       expect(old).toEqual([...model.keys()].filter((key) => (model.get(key).value[0] ?? 0) < 3000).sort());
-      const copies = [true, false].map((isPacked) => restoredFrom(index.parts(isPacked)));
-      const flat = flatBytesOf(index);
-      for (const copy of copies) {
-        expect([copy.memoryBytes, copy.nextExpiry]).toEqual([index.memoryBytes, index.nextExpiry]);
-        expect(flatBytesOf(copy).equals(flat)).toBe(true);
-      }
-      index = [...copies, index][frozen.length % 3];
+      const copy = restoredFrom(index.parts());
+      expect([copy.memoryBytes, copy.nextExpiry]).toEqual([index.memoryBytes, index.nextExpiry]);
+      expect(rowsOf(copy).equals(rowsOf(index))).toBe(true);
+      if (frozen.length % 3 !== 2) index = copy;
     }
     for (const [view, contents] of [...frozen, [index, model]]) check(view, contents);
   },
@@ -101,7 +98,7 @@ test('both stored forms of the keys stay as they are', () => {
   for (const part of [packed, flat]) {
     const index = restoredFrom([part]);
     expect(Array.from(index.range(ALL), ([key, row]) => [keyOf(key), row])).toEqual(rows);
-    expect([...index.parts(true), ...index.parts(false)]).toEqual([packed, flat]);
+    expect([...index.parts()]).toEqual([packed]);
   }
 });
 
@@ -109,5 +106,5 @@ test('a key that shares a long prefix takes a few bytes', () => {
   const index = new KeyIndex();
   for (let i = 0; i < 10_000; i++)
     index.set(`tenants/europe/orders/${(i * 7919) % 10_000}`, { value: [i, i, 200], revision: i + 1, expiresAt: 0 });
-  expect(pack([...index.parts(true)]).length / 10_000).toBeLessThan(16);
+  expect(pack([...index.parts()]).length / 10_000).toBeLessThan(16);
 });

@@ -1,4 +1,4 @@
-// A table's snapshots are packed only once every node can read them, and both forms hold the whole state.
+// A table's snapshots hold the whole state, and are taken when they spare a restart much work.
 import { expect, test, vi } from 'vitest';
 import { pack, unpack } from '../../src/machine/values.js';
 import { type Change, ChangeHistory } from '../../src/table-state/change-history.js';
@@ -58,7 +58,7 @@ test("a table's snapshot is encoded only just ahead of its writing", async () =>
   expect(new Set(written).size).toBeGreaterThan(4);
 });
 
-test.each([true, false])('the history keeps each kind of change through a snapshot; packed: %s', (isPacked) => {
+test.each(['packed', 'flat'])('the history keeps each kind of change through a %s snapshot', (form) => {
   const changes: Change[] = [
     { key: '', revision: 2 ** 40, value: [9, 0, 0] },
     { key: 'gone\xff', revision: 2 ** 40, value: null },
@@ -67,7 +67,15 @@ test.each([true, false])('the history keeps each kind of change through a snapsh
   ];
   const [history, copy] = [new ChangeHistory(), new ChangeHistory()];
   history.add({ offset: 9, time: 1, input: 2, changes });
-  for (const part of history.parts(isPacked)) copy.restore(unpack(pack(part)));
+  const [empty, gone, long, large] = changes.map(({ key, revision }) => [Buffer.from(key, 'latin1'), revision]);
+  const flat = [
+    [...empty, 0, 0],
+    [...gone, 0, -1],
+    [...long, 0, 0, changes[2].value],
+    [...large, 0, 0, changes[3].value],
+  ];
+  for (const part of form === 'packed' ? history.parts() : [['step', [9, 1, 2, flat]]])
+    copy.restore(unpack(pack(part)));
   const { items } = copy.read([0, 0], () => true);
   expect(items.map(([key, value, revision]) => ({ key: key.toString('latin1'), revision, value }))).toEqual(changes);
   copy.trim(1, 2, history.memoryBytes);

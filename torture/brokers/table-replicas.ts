@@ -62,23 +62,28 @@ function* liveValuesOf({ index, staged }: TableState): Generator<[key: Buffer, L
 /** Checks that a snapshot holds the whole state. A replica's next command may hide what its restore has left out. @throws RunError */
 export async function checkRestore(state: TableState): Promise<void> {
   const crc = checksumOf(state);
-  const forms = [false, true].map((isPacked) => partsOf(state, isPacked));
-  for (const parts of forms) {
-    const copy = new TableState();
-    await copy.restoreParts(decoded(parts));
-    check(checksumOf(copy) === crc, 'a table differs from the copy that was restored from its snapshot');
-  }
+  const copy = new TableState();
+  await copy.restoreParts(decoded(Array.from(state.snapshotParts(), (part) => pack(part))));
+  check(checksumOf(copy) === crc, 'a table differs from the copy that was restored from its snapshot');
 }
 
 async function* decoded(parts: readonly Buffer[]): AsyncGenerator<never> {
   for (const part of parts) yield unpack(part) as never;
 }
 
-function partsOf(state: TableState, isPacked: boolean): Buffer[] {
-  return Array.from(state.parts(isPacked), (part) => pack(part));
+/** A table's state in a form that all replicas share. Its snapshot has the keys in pages, which each replica cuts in its own places. */
+export function contentsOf(state: TableState): unknown[] {
+  const parts = Array.from(state.snapshotParts(), (part) => unpack(pack(part)) as [kind: string]);
+  const rows = Array.from(state.index.range(ALL), ([key, { value, revision, expiresAt }]) => [
+    keyOf(key),
+    value,
+    revision,
+    expiresAt,
+  ]);
+  return [parts.filter(([kind]) => kind !== 'pages'), rows];
 }
 
 function checksumOf(state: TableState): number {
-  const bytes = pack([state.stateBytes, state.wakeAt(), partsOf(state, false)]);
+  const bytes = pack([state.stateBytes, state.wakeAt(), contentsOf(state)]);
   return crc32c(bytes, 0, bytes.length);
 }
