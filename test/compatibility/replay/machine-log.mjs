@@ -77,9 +77,9 @@ export class Replica {
     const entry = { offset: ++this.offset, time: this.time, version: this.version, effect() {} };
     while ((machine.wakeAt?.() ?? Infinity) <= this.time) machine.wake(entry);
     this.version = version;
-    if (kind === 'end') machine.sessionEnded({ id: session, node: 1 }, entry);
+    if (kind === 'end') machine.sessionEnded({ id: session, node: session }, entry);
     if (kind !== 'command') return undefined;
-    const answer = machine.apply(unpack(command), { ...entry, body, session: { id: session, node: 1 } });
+    const answer = machine.apply(unpack(command), { ...entry, body, session: { id: session, node: session } });
     const encoded = pack(answer instanceof Error ? { code: answer.code } : answer);
     while (machine.isApplying) machine.applySlice();
     return encoded;
