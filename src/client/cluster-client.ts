@@ -134,9 +134,17 @@ export class ClusterClient {
         return `${name} is offline because replicas may have lost unflushed data in a crash: see "varve partition recover ${name}"`;
       case 'damaged':
         return `${name} is offline because replicas have a corrupted log that is not repaired yet: see ${describe}`;
+      case 'disk-failed':
+        return `${name} is offline because the disk of its only replica has failed: repair or replace the disk, and restart the node`;
       default:
         return `${name} has no leader: run ${describe} for the cause`;
     }
+  }
+
+  /** Call it after a refresh: no repeat helps a write whose only replica has lost its disk. @throws VarveError DISK_FAILED */
+  requireDisk(topic: string, partition: number): void {
+    if (this.#metadata.topic(topic)?.partitions[partition]?.offline !== 'disk-failed') return;
+    throw new VarveError('DISK_FAILED', this.whyNoLeader(topic, partition));
   }
 
   topicIdOf(name: string): string | undefined {
@@ -309,17 +317,23 @@ export class ClusterClient {
     return attempts((link, header, timeoutMs) => link.request(type, header, timeoutMs));
   }
 
-  /** Like `requestLeader`, for a caller that sends the request itself. */
+  /**
+   * Like `requestLeader`, for a caller that sends the request itself.
+   * @param isWrite a write fails at once if the partition's only disk has failed, and a read waits for the node's restart
+   */
   withLeader<T>(
     topic: string,
     partition: number,
     timeoutMs: number,
     ask: (link: NodeLink, topicId: string, leftMs: number) => Promise<T>,
+    isWrite = false,
   ): Promise<T> {
     const deadlineMs = this.environment.monotonic() + timeoutMs;
     let triedEpoch = -1;
     let hasNewLeader = false;
     const backOff = async (waitMs: number, attempt: number): Promise<void> => {
+      // Every attempt but the first has refreshed the metadata.
+      if (isWrite && attempt > 0) this.requireDisk(topic, partition);
       hasNewLeader = await this.#backOff(topic, partition, triedEpoch, attempt, waitMs);
     };
     const askLeader = async (attempt: number): Promise<T> => {

@@ -493,8 +493,8 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
   // ---- embedded use: one replica, the high watermark follows durable (sync) or written (async, none) ----
 
   /**
-   * Encodes and appends one batch; resolves when the log's flush mode says it is acknowledged (docs/reference/durability.md). Until then
-   * the records, and their buffers, must stay as they are: they may be encoded later.
+   * Encodes and appends one batch; resolves when the log's flush mode says it is acknowledged (docs/reference/durability.md). The
+   * records and their buffers may be reused at once.
    * @throws VarveError INVALID_ARGUMENT for records that cannot be encoded, BATCH_TOO_LARGE, DISK_FULL (nothing was
    *   appended), DISK_FAILED, LOG_TRUNCATED, CLOSED
    */
@@ -508,7 +508,7 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
    */
   compact(): Promise<CompactionReport>;
   /**
-   * Closes the log; the store stays open.
+   * Closes the log, after the appends that it has accepted; the store stays open.
    * @throws VarveError DISK_FULL: nothing is lost, but reopening needs free space. DISK_FAILED
    */
   close(): Promise<void>;

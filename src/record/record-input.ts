@@ -1,4 +1,5 @@
-/** Checks the shape of the records that a caller gives to `append`. */
+/** Checks the shape of the records that a caller gives to `append`, and copies those that have to wait. */
+import { copyOfData } from '../concurrency/data-copy.js';
 import { VarveError } from '../errors/errors.js';
 import { didYouMean } from '../errors/suggestion.js';
 import type { RecordInput } from './types.js';
@@ -40,4 +41,10 @@ export function checkRecords(records: unknown): void {
     );
   }
   for (let i = 0; i < records.length; i++) checkFields(records[i] as RecordInput, i);
+}
+
+/** The record as it is now. Its fields are named, since those of a class may be getters. Invalid ones are left for the encoder to refuse. */
+export function copyOfRecord<Given extends RecordInput>(record: Given): Given {
+  const { key, value, headers, timestamp } = record;
+  return { ...record, key: copyOfData(key), value: copyOfData(value), headers: copyOfData(headers), timestamp };
 }

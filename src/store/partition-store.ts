@@ -750,6 +750,8 @@ export class Store {
   }
 
   async #close(): Promise<void> {
+    const appending = [...this.#registry.logs.values()].flatMap((log) => log.finishAppends() ?? []);
+    if (appending.length > 0) await Promise.all(appending);
     const closed = new VarveError('CLOSED', `${this.#runtime.path}: the store was closed`);
     const accepting = this.#refusal === undefined;
     this.#refusal ??= closed;

@@ -41,7 +41,7 @@ function copyOf(value: unknown, depth: number): unknown {
 }
 
 /** The prototype is not compared with `Object.prototype`, since Jest gives each test file its own. */
-function isPlain(value: unknown): value is object {
+export function isPlain(value: unknown): value is object {
   if (typeof value !== 'object' || value === null) return false;
   return (
     Object.getPrototypeOf(value)?.constructor?.name === 'Object' &&

@@ -15,6 +15,7 @@
  * TIMEOUT and was not appended; one that was sent and got no answer fails with OUTCOME_UNKNOWN; an idempotent producer first
  * retries until that timeout.
  */
+import { AttemptLimit } from '../../concurrency/backoff.js';
 import { type Environment, systemEnvironment, type Timer } from '../../system/environment.js';
 import { invariant, VarveError } from '../../errors/errors.js';
 import { BatchBuffers } from '../../record/batch-buffers.js';
@@ -94,6 +95,8 @@ interface NodeLane {
   readonly node: number;
   /** Limits the produce requests that were built and not yet answered. */
   readonly window: RequestWindow;
+  /** The time that a request to this node may take. */
+  readonly attemptLimit: AttemptLimit;
   /** Requests that were built but wait for compression, in order. */
   readonly outbox: Request[];
   /** Partitions with batches ready to send in this run of `#drain`. */
@@ -331,7 +334,7 @@ export class Accumulator {
     const batch = queue.closed[0]!;
     if (batch.bytes < EARLY_BYTES || batch.encodedBytes === 0) return;
     const nowMs = this.#environment.monotonic();
-    const deadlineMs = Math.min(batch.createdAtMs + this.#deliveryTimeoutMs, nowMs + this.#options.requestTimeoutMs);
+    const deadlineMs = Math.min(batch.createdAtMs + this.#deliveryTimeoutMs, nowMs + lane.attemptLimit.ms);
     if (deadlineMs <= nowMs || !queue.isFor(this.#transport.topicIdOf?.(queue.topic))) return;
     this.#dispatch(lane, [queue.markSent(queue.closed.splice(0))], deadlineMs);
   }
@@ -386,6 +389,7 @@ export class Accumulator {
       lane = {
         node,
         window: new RequestWindow(this.#options.maxInFlight, this.#options.mayGrow?.maxInFlight),
+        attemptLimit: new AttemptLimit(this.#environment, this.#options.requestTimeoutMs),
         outbox: [],
         candidates: [],
       };
@@ -446,7 +450,7 @@ export class Accumulator {
         served.push(queue);
       }
     }
-    const deadlineMs = Math.min(oldestMs + this.#deliveryTimeoutMs, nowMs + this.#options.requestTimeoutMs);
+    const deadlineMs = Math.min(oldestMs + this.#deliveryTimeoutMs, nowMs + lane.attemptLimit.ms);
     if (parts.length > 0) this.#dispatch(lane, parts, deadlineMs);
   }
 
@@ -493,6 +497,7 @@ export class Accumulator {
         invariant(results.length === sent.length, 'a produce reply has another number of parts than its request');
         const latencyMs = this.#environment.monotonic() - sentAtMs;
         lane.window.noteLatency(latencyMs);
+        lane.attemptLimit.noteAnswer(latencyMs);
         for (const [i, { error, baseOffset }] of results.entries()) {
           if (error === undefined) sent[i]!.queue.pace.noteCommit(latencyMs);
           this.#settle(sent[i]!, error, baseOffset);
@@ -501,6 +506,7 @@ export class Accumulator {
       },
       (error: unknown) => {
         const reason = error instanceof VarveError ? error : unknownOutcome(error);
+        lane.attemptLimit.noteFailure(reason, this.#environment.monotonic() - sentAtMs);
         for (const part of sent) this.#settle(part, reason, -1);
         this.#answered(lane, request);
       },

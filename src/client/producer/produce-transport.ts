@@ -49,8 +49,9 @@ export class ClusterProduceTransport implements ProduceTransport {
     return this.#cluster.lastError;
   }
 
-  recover(topic: string, partition: number, attempt: number): Promise<void> {
-    return this.#cluster.recover(topic, partition, attempt);
+  async recover(topic: string, partition: number, attempt: number): Promise<void> {
+    await this.#cluster.recover(topic, partition, attempt);
+    this.#cluster.requireDisk(topic, partition);
   }
 
   send(node: number, parts: readonly ProducePart[], timeoutMs: number): Promise<readonly PartResult[]> {

@@ -1,4 +1,6 @@
 /** The producer. Batching is in accumulator.ts, sending in produce-transport.ts. */
+import { copyOfRecord } from '../../record/record-input.js';
+import { Closing } from '../../concurrency/closing.js';
 import { callSafely } from '../../diagnostics/callback-errors.js';
 import { type AbortOptions, unlessAborted } from '../../concurrency/abort.js';
 import type { Timer } from '../../system/environment.js';
@@ -71,7 +73,7 @@ export class Producer {
   #expiry: Timer | undefined;
   #unblocking: Promise<void> | undefined;
   #watch: Timer | undefined;
-  #closing: Promise<void> | undefined;
+  readonly #closing = new Closing('the producer is closed');
 
   /**
    * Connects on first use.
@@ -94,7 +96,8 @@ export class Producer {
   }
 
   /**
-   * Sends one record and resolves when it is acknowledged. Waits first while the buffer is full.
+   * Sends one record and resolves when it is acknowledged. Waits first while the buffer is full. The record and its buffers may be reused
+   * at once.
    * @throws VarveError CLOSED, INVALID_ARGUMENT, INVALID_TOPIC, UNKNOWN_TOPIC, UNKNOWN_PARTITION, BATCH_TOO_LARGE,
    * TIMEOUT,
    *   OUTCOME_UNKNOWN, DISK_FULL … (see the class)
@@ -121,9 +124,10 @@ export class Producer {
 
   #sendWithCallback(record: ProducerRecord): Promise<SendResult> {
     return new Promise((resolve, reject) => {
-      const sent = this.#intercepted(record);
+      const intercepted = this.#intercepted(record);
+      const sent = this.#keptIfWaiting(intercepted);
       const { topic } = sent;
-      const callback = this.#reporting(sent, (error, offset, partition) => {
+      const callback = this.#reporting(intercepted, (error, offset, partition) => {
         if (error === null) resolve({ topic, partition, offset });
         else reject(error);
       });
@@ -170,7 +174,7 @@ export class Producer {
   /** Resolves when `enqueue` may take records again. */
   async whenWritable(options?: AbortOptions): Promise<void> {
     if (options?.signal !== undefined) return unlessAborted(options, () => this.whenWritable());
-    while (!this.#writable && this.#closing === undefined) {
+    while (!this.#writable && !this.#closing.hasBegun) {
       await (this.#unblocking ?? this.#accumulator.whenWritable());
     }
   }
@@ -189,8 +193,10 @@ export class Producer {
 
   /** Flushes, then disconnects. Takes at most about deliveryTimeoutMs, after which unsent records have failed. */
   close(): Promise<void> {
-    this.#closing ??= this.#close();
-    return this.#closing;
+    return this.#closing.close(
+      () => this.flush(),
+      () => this.#release(),
+    );
   }
 
   /** Calls `close`, for `await using`. */
@@ -198,8 +204,7 @@ export class Producer {
     return this.close();
   }
 
-  async #close(): Promise<void> {
-    await this.flush();
+  #release(): void {
     this.#cluster.environment.cancel(this.#watch);
     this.#cluster.environment.cancel(this.#expiry);
     this.#accumulator.close();
@@ -211,11 +216,19 @@ export class Producer {
   }
 
   #checkRecord(record: ProducerRecord): void {
-    if (this.#closing !== undefined) throw new VarveError('CLOSED', 'the producer is closed');
+    this.#closing.check();
     if (typeof record !== 'object' || record === null) {
       throw new VarveError('INVALID_ARGUMENT', 'invalid record: expected an object { topic, value, … }');
     }
     if (record.value === undefined) checkFields(record);
+  }
+
+  /** Copies a record that cannot be encoded at once. */
+  #keptIfWaiting(record: ProducerRecord): ProducerRecord {
+    const topic = this.#topics.get(record.topic);
+    if (topic !== undefined && this.#canPlace(topic, record) && this.#writable) return record;
+    const copy = copyOfRecord(record);
+    return Object.assign(copy, { topic: record.topic, partition: record.partition });
   }
 
   #intercepted(record: ProducerRecord): ProducerRecord {

@@ -101,6 +101,7 @@ function describePartition(
 /** Why a partition has no leader; undefined if this replica knows of no obstacle to an election. */
 function whyOffline(replica: Replica, links: MetadataContext['links']): OfflineReason | undefined {
   const { voters } = replica.membership.configuration;
+  if (voters.length === 1 && replica.stopped?.code === 'DISK_FAILED') return 'disk-failed';
   const reachable = voters.filter(({ id }) => id === replica.host.self.id || links.get(id)?.isUp('control'));
   if (reachable.length < majority(voters.length)) return 'no-quorum';
   if (replica.isAbstaining) return 'forgetful';

@@ -289,10 +289,15 @@ export class CommitQueue {
     return this.#syncBytes >= 2 * this.#limits.pendingMaxBytes;
   }
 
+  /** Whether an append of this flush mode can run now: it is not throttled, and no earlier one waits. */
+  isWritable(mode: FlushMode): boolean {
+    return this.#waiting[mode].length === 0 && !this.throttledFor(mode);
+  }
+
   /** Calls `run`, possibly at once, when this flush mode is no longer throttled and earlier callers have run. */
   runWhenWritable(mode: FlushMode, run: () => void, reject: (error: Error) => void): void {
     if (this.#failed !== undefined) reject(this.#failed);
-    else if (this.#waiting[mode].length === 0 && !this.throttledFor(mode)) run();
+    else if (this.isWritable(mode)) run();
     else this.#waiting[mode].push({ run, reject });
   }
 

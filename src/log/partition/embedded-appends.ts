@@ -3,6 +3,8 @@
  * the log's flush mode says that the batch is acknowledged. Batches are appended in the order of the calls, even while
  * earlier ones are being compressed.
  */
+import { checkRecords, copyOfRecord } from '../../record/record-input.js';
+import { PendingCalls, within } from '../../concurrency/closing.js';
 import { checkRecordKeys } from '../compaction/key-check.js';
 import type { FlushMode } from '../../disk/disk.js';
 import { type Environment, turn } from '../../system/environment.js';
@@ -18,6 +20,7 @@ import type { LogOptions } from '../options.js';
 
 /** Bytes appended before yielding to the event loop: about a tenth of a millisecond of work. */
 const MAX_BYTES_PER_TURN = 256 * 1024;
+const FULL_DISK_POLL_MS = 100;
 const APPEND_OPTIONS = ['compression', 'expectedOffset'];
 
 export interface EmbeddedAppendsParts {
@@ -25,6 +28,7 @@ export interface EmbeddedAppendsParts {
   readonly options: LogOptions;
   readonly queue: CommitQueue;
   readonly environment: Environment;
+  readonly isDiskFull: () => boolean;
   /** Appends a finished batch. @throws VarveError */
   readonly append: (batch: Buffer, expectedOffset: number | undefined) => AppendedRange;
 }
@@ -42,12 +46,15 @@ interface Waiter {
 }
 
 export class EmbeddedAppends {
+  /** The appends that were not stored within their call, since they were throttled or compressed. */
+  readonly delayed = new PendingCalls();
   readonly #parts: EmbeddedAppendsParts;
   readonly #flush: FlushMode;
   readonly #compacted: boolean;
   /** The appends that are waiting to become durable, in offset order. */
   #waiters: Waiter[] = [];
   #bytesThisTurn = 0;
+  #isClosing = false;
   /** The latest append that is still being compressed: later ones queue up behind it. */
   #encoding: Promise<unknown> | undefined;
 
@@ -58,17 +65,40 @@ export class EmbeddedAppends {
   }
 
   append(records: readonly RecordInput[], options?: LogAppendOptions): Promise<AppendedRange> {
-    return new Promise((resolve, reject) => {
+    const { name, queue } = this.#parts;
+    const isThrottled = !queue.isWritable(this.#flush);
+    const isDelayed = isThrottled || this.#encoding !== undefined || (options?.compression ?? 'none') !== 'none';
+    const appended = new Promise<AppendedRange>((resolve, reject) => {
+      if (this.#isClosing) throw new VarveError('CLOSED', `${name}: the log was closed`);
       if (options !== undefined) checkOptionNames(options, APPEND_OPTIONS);
       const expectedOffset = options?.expectedOffset;
+      const compression = options?.compression ?? 'none';
       checkExpectedOffset(expectedOffset);
-      if (this.#compacted && Array.isArray(records)) checkRecordKeys(records, this.#parts.name);
-      this.#parts.queue.runWhenWritable(
+      if (this.#compacted && Array.isArray(records)) checkRecordKeys(records, name);
+      if (isThrottled) checkRecords(records);
+      const kept = isThrottled ? records.map(copyOfRecord) : records;
+      queue.runWhenWritable(
         this.#flush,
-        () => this.#encode(records, options?.compression ?? 'none', expectedOffset).then(resolve, reject),
+        () => this.#encode(kept, compression, expectedOffset).then(resolve, reject),
         reject,
       );
     });
+    // The caller gets a promise of its own, so that a failure which nobody awaits is still reported.
+    return isDelayed ? this.delayed.track(appended).then() : appended;
+  }
+
+  /**
+   * Refuses further appends, and waits for the delayed ones. It gives up on a full disk, where they could wait for ever.
+   * @returns undefined if there are none
+   */
+  finish(): Promise<void> | undefined {
+    this.#isClosing = true;
+    return this.delayed.size === 0 ? undefined : this.#whileRoom(this.delayed.settled().then(() => true));
+  }
+
+  async #whileRoom(finished: Promise<true>): Promise<void> {
+    const { environment, isDiskFull } = this.#parts;
+    while (!(await within(environment, FULL_DISK_POLL_MS, finished)) && !isDiskFull());
   }
 
   async #encode(

@@ -20,6 +20,8 @@ export type DiskLevel = 'ample' | 'low' | 'short' | 'tight' | 'full';
 
 /** The store's allocator, as a log sees it. */
 export interface LogSpace {
+  /** What the store has run out of, if anything. */
+  readonly shortage: string | undefined;
   /** The topics whose logs must be written to before they can shrink, and the disk's level as last reported to their queues and tables. */
   readonly headroom: { readonly topics: ReadonlySet<string>; readonly level: DiskLevel };
   /**

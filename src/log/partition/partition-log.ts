@@ -203,6 +203,7 @@ export class PartitionLog implements OwnLog, CommitTarget {
       options,
       queue: host.queue,
       environment: host.environment,
+      isDiskFull: () => host.space.shortage !== undefined,
       append: (batch, expectedOffset) => this.#appender.appendBuilt(batch, expectedOffset),
     });
     this.#unsyncedTail =
@@ -612,6 +613,7 @@ export class PartitionLog implements OwnLog, CommitTarget {
 
   async flush(): Promise<void> {
     this.#gate.checkAccepting();
+    if (this.#embedded.delayed.size > 0) await this.#embedded.delayed.settled();
     await this.#journal.flush();
   }
 
@@ -620,6 +622,8 @@ export class PartitionLog implements OwnLog, CommitTarget {
   }
 
   async close(): Promise<void> {
+    const appending = this.finishAppends();
+    if (appending !== undefined) await appending;
     if (!this.#gate.isClosed) {
       this.#closing = this.#end(() => this.#close(this)).finally(() => {
         this.#closing = undefined;
@@ -651,6 +655,11 @@ export class PartitionLog implements OwnLog, CommitTarget {
   }
 
   // ---- for the store ----
+
+  /** The first step of closing: see `EmbeddedAppends.finish`. */
+  finishAppends(): Promise<void> | undefined {
+    return this.#embedded.finish();
+  }
 
   get isClosed(): boolean {
     return this.#gate.isClosed;
