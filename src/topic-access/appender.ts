@@ -2,6 +2,7 @@
  * This node's appends to one partition, as an idempotent producer. After a leader change, a batch is retried on the new leader, which
  * stores it once and in order. A retry by the client instead could not be told from a new message.
  */
+import { attemptMsWithin } from '../concurrency/backoff.js';
 import { SendPace } from '../concurrency/send-pace.js';
 import {
   BatchBuilder,
@@ -32,8 +33,8 @@ export interface Appender {
    * one call before the next: calls that wait together share a batch.
    * @param options `expectedOffset`: as in `AppendOptions`. Later calls wait for the outcome of a call that has one. `signal`: as in
    *   `AbortOptions`.
-   * @throws VarveError OUTCOME_UNKNOWN, usually after 30 s without a majority: the records may be stored. After any other error of
-   *   `Partition.append` they are not. Later calls go on in either case.
+   * @throws VarveError OUTCOME_UNKNOWN, usually after 30 s without a majority: the records may be stored. After TIMEOUT, or any other
+   *   error of `Partition.append`, they are not. Later calls go on in either case.
    */
   append(
     records: readonly RecordInput[],
@@ -81,6 +82,7 @@ export class IdempotentAppender implements Appender {
   #inFlight: Promise<number | VarveError>[] = [];
   #producer: { readonly id: number; sequence: number; appendedAt: number } | undefined;
   #isPumping = false;
+  #progressAt = Number.NEGATIVE_INFINITY;
   readonly #pace = new SendPace();
   #isAwaitingTurn = false;
   /** The last batch of the queue, while `append` may add to it. */
@@ -157,7 +159,7 @@ export class IdempotentAppender implements Appender {
     while (this.#queue.length > 0) {
       try {
         if (this.#producer === undefined) {
-          const id = await this.#node.cluster.newProducerId({ timeoutMs: this.#timeoutMs });
+          const id = await this.#node.cluster.newProducerId({ timeoutMs: this.#attemptMs(this.#queue[0]!) });
           this.#producer = { id, sequence: 0, appendedAt: Number.NEGATIVE_INFINITY };
         }
         this.#send();
@@ -216,9 +218,10 @@ export class IdempotentAppender implements Appender {
     const { environment } = this.#node;
     const sentAtMs = environment.monotonic();
     this.#pace.noteSent(sentAtMs);
+    const timeoutMs = this.#attemptMs(batch);
     batch.openAttempts++;
     return this.#partition
-      .append(batch.bytes!, expectedOffset === undefined ? { acks } : { acks, expectedOffset })
+      .append(batch.bytes!, expectedOffset === undefined ? { acks, timeoutMs } : { acks, timeoutMs, expectedOffset })
       .then(
         ({ baseOffset }) => {
           this.#pace.noteCommit(environment.monotonic() - sentAtMs);
@@ -229,6 +232,11 @@ export class IdempotentAppender implements Appender {
           return error;
         },
       );
+  }
+
+  /** The limit of a batch's next attempt. A backlog that is being stored does not time out, however long it has waited. */
+  #attemptMs({ deadline }: Batch): number {
+    return attemptMsWithin(Math.max(deadline, this.#progressAt + this.#timeoutMs) - this.#node.environment.monotonic());
   }
 
   /**
@@ -249,7 +257,8 @@ export class IdempotentAppender implements Appender {
 
   #completeFirst(baseOffset: number): void {
     invariant(this.#queue[0]?.bytes !== undefined, 'an offset belongs to the oldest batch, which has been sent');
-    this.#producer!.appendedAt = this.#node.environment.monotonic();
+    this.#progressAt = this.#node.environment.monotonic();
+    this.#producer!.appendedAt = this.#progressAt;
     void this.#inFlight.shift();
     this.#queue.shift()!.resolve(baseOffset);
   }
@@ -269,10 +278,17 @@ export class IdempotentAppender implements Appender {
     const now = this.#node.environment.monotonic();
     const message = `${this.#name}: the records may or may not be stored; last error: ${(error as Error).message}`;
     const unknown = new VarveError('OUTCOME_UNKNOWN', message, { cause: error });
+    // The unknown outcome of one batch says nothing about those that were never sent.
+    const unstored =
+      (error as VarveError).code === 'OUTCOME_UNKNOWN'
+        ? new VarveError('TIMEOUT', `${this.#name}: the records were not stored within ${this.#timeoutMs} ms`, {
+            cause: error,
+          })
+        : error;
     const kept = this.#queue.findIndex((batch, i) => i > 0 && batch.bytes === undefined && batch.deadline > now);
     for (const batch of this.#queue.splice(0, kept < 0 ? this.#queue.length : kept)) {
       if (batch.bytes === undefined) batch.onSeal();
-      batch.reject(batch.openAttempts === 0 ? error : unknown);
+      batch.reject(batch.openAttempts === 0 ? unstored : unknown);
     }
     invariant(this.#queue[0]?.bytes === undefined, 'a new producer inherits no sequence');
     this.#inFlight = [];

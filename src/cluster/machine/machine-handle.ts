@@ -1,4 +1,5 @@
 /** `node.machine(topic, index)`: a handle through which any node can use a partition's state machine. */
+import { CommandQueue } from './command-queue.js';
 import { NOT_APPLIED, REPEATABLE } from '../../concurrency/repeated-errors.js';
 import { type AbortOptions, abortable, checkSignal } from '../../concurrency/abort.js';
 import { NO_CLIENT, type Origin } from '../../concurrency/change-origin.js';
@@ -19,17 +20,12 @@ import { MachineSession } from './machine-session.js';
 export class MachineHandle<Machine extends AnyStateMachine = AnyStateMachine> {
   /** @internal */
   readonly route: MachineRoute;
-  readonly #batcher: Batcher;
+  readonly #commands: CommandQueue;
 
   /** @internal */
   constructor(route: MachineRoute) {
     this.route = route;
-    this.#batcher = new Batcher(
-      route,
-      route.environment,
-      (batch) => this.#send({ ...batch, bytes: Buffer.from(batch.bytes) }),
-      BLANK_REQUEST,
-    );
+    this.#commands = new CommandQueue(route);
   }
 
   /** The leader's node id, as far as this node knows; 0 if there is none. */
@@ -48,8 +44,8 @@ export class MachineHandle<Machine extends AnyStateMachine = AnyStateMachine> {
   }
 
   /**
-   * Applies a command at most once, and resolves with its answer. Commands that are in flight together may be reordered; a
-   * session prevents that.
+   * Applies a command at most once, and resolves with its answer. The commands of this handle are applied in call order,
+   * except that one with an unknown outcome may be applied later. A session repeats that one too.
    * @param body bytes that are stored unchanged beside the command: see `Entry.body`
    * @throws VarveError INVALID_ARGUMENT, BATCH_TOO_LARGE, OVERLOADED, TIMEOUT, MACHINE_FAILED: the command was not applied; OUTCOME_UNKNOWN: it
    *   may have been
@@ -57,7 +53,7 @@ export class MachineHandle<Machine extends AnyStateMachine = AnyStateMachine> {
   submit(command: CommandOf<Machine>, body?: Uint8Array, options?: AbortOptions): Promise<AnswerOf<Machine>> {
     const refusal = this.route.refuse(command);
     if (refusal !== undefined) return refusal;
-    return this.#batcher.addCommand(command, body, options?.signal) as Promise<AnswerOf<Machine>>;
+    return this.#commands.add(command, body, options?.signal) as Promise<AnswerOf<Machine>>;
   }
 
   /**
@@ -71,8 +67,8 @@ export class MachineHandle<Machine extends AnyStateMachine = AnyStateMachine> {
     const { route } = this;
     const send = (batch: CommandBatch): void => {
       const bytes = Buffer.from(batch.bytes);
-      const attempt = (): Promise<MachineResult> =>
-        route.confirm(origin).then(() => route.call(['request', ...NO_SESSION], bytes));
+      const attempt = (leftMs: number): Promise<MachineResult> =>
+        route.confirm(origin).then(() => route.call(['request', ...NO_SESSION], bytes, leftMs));
       route
         .repeat(NOT_APPLIED, attempt)
         .then((answers) => deliver(batch, answers as Buffer))
@@ -110,15 +106,5 @@ export class MachineHandle<Machine extends AnyStateMachine = AnyStateMachine> {
   /** Opens a session, whose commands are applied once and in order. It can be used at once; close it when done. */
   session(): MachineSession<Machine> {
     return new MachineSession(this.route);
-  }
-
-  #send(batch: CommandBatch): void {
-    this.route
-      .retry(NOT_APPLIED, ['request', ...NO_SESSION], batch.bytes)
-      .then((answers) => {
-        const rest = deliver(batch, answers as Buffer);
-        if (rest !== undefined) this.#send(rest);
-      })
-      .catch((error: VarveError) => rejectAll(batch, error));
   }
 }

@@ -1,5 +1,5 @@
 /** Routes the calls of a state machine's handle and sessions to its leader. */
-import { backoffMs, CALL_BACKOFF } from '../../concurrency/backoff.js';
+import { attemptMsWithin, backoffMs, CALL_BACKOFF } from '../../concurrency/backoff.js';
 import { refuseEarly } from './command-gate.js';
 import { type ChangeId, type Origin, refuseIfAbandoned, requireAwaited } from '../../concurrency/change-origin.js';
 import { type Environment, sleep } from '../../system/environment.js';
@@ -12,7 +12,7 @@ import { unpack } from '../../machine/values.js';
 import { DEFAULT_LOG_OPTIONS } from '../../log/resolved-options.js';
 import { isMember } from '../../raft/membership.js';
 import type { Sender } from '../../raft/types.js';
-import { retry, timeoutError } from '../../concurrency/retry.js';
+import { retryWithin, timeoutError } from '../../concurrency/retry.js';
 import { FrameType } from '../../rpc/protocol.js';
 import type { Authorize } from '../../table-leader/authorize.js';
 import type { ControlPlane } from '../control/control-plane.js';
@@ -82,11 +82,12 @@ export class MachineRoute implements BatchTarget {
   }
 
   /** Makes one attempt at a call, on whichever node is the leader. */
-  async call(operation: MachineOperation, bytes: Buffer = NO_BYTES): Promise<MachineResult> {
+  async call(operation: MachineOperation, bytes: Buffer = NO_BYTES, leftMs = TIMEOUT_MS): Promise<MachineResult> {
     if (!this.#forwarded.isRemote) return this.callHere(operation, bytes);
     const { topic, index, topicId } = this.partition;
     const request: MachineCallHeader = [topic, index, topicId, crcOf(bytes), operation];
-    const { header, body } = await this.#forwarded.request(FrameType.MachineCall, request, TIMEOUT_MS, bytes);
+    const limitMs = Math.min(TIMEOUT_MS, attemptMsWithin(leftMs));
+    const { header, body } = await this.#forwarded.request(FrameType.MachineCall, request, limitMs, bytes);
     const [crc, result] = header as MachineCallReplyHeader;
     if (crc !== crcOf(body))
       throw new VarveError('OUTCOME_UNKNOWN', `${this.name}: the reply was corrupted in transit`);
@@ -132,18 +133,18 @@ export class MachineRoute implements BatchTarget {
     bytes?: Buffer,
     timeoutMs = TIMEOUT_MS,
   ): Promise<MachineResult> {
-    return this.repeat(codes, () => this.call(operation, bytes), timeoutMs);
+    return this.repeat(codes, (leftMs) => this.call(operation, bytes, leftMs), timeoutMs);
   }
 
   /** Like `retry`, for any attempt. */
-  repeat<T>(codes: ReadonlySet<string>, attempt: () => Promise<T>, timeoutMs = TIMEOUT_MS): Promise<T> {
+  repeat<T>(codes: ReadonlySet<string>, attempt: (leftMs: number) => Promise<T>, timeoutMs = TIMEOUT_MS): Promise<T> {
     // Once this node's disk has failed it hears of no leader, so a call with a time limit fails at once. A session's calls have no time
     // limit, and are still retried until the node stops.
     const when = ({ code }: VarveError): boolean =>
       codes.has(code) && (this.diskFailure === undefined || timeoutMs === Number.POSITIVE_INFINITY);
     const timedOut = (cause: VarveError): VarveError => timeoutError(this.name, timeoutMs, cause);
     const policy = { when, timeoutMs, timedOut, signal: this.#options.closing };
-    return retry(this.environment, policy, attempt).catch(this.blameDisk);
+    return retryWithin(this.environment, policy, attempt).catch(this.blameDisk);
   }
 
   /** The failure of this node's disk, after which it hears of no leader until it is restarted. */

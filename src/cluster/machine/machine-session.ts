@@ -7,7 +7,8 @@
  * Questions wait in the same queue, but are never in flight together with commands. They are not in the log, so a question that is
  * repeated after a failure would otherwise see later commands.
  */
-import { REPEATABLE } from '../../concurrency/repeated-errors.js';
+import { Closing, within } from '../../concurrency/closing.js';
+import { NOT_APPLIED, REPEATABLE } from '../../concurrency/repeated-errors.js';
 import type { AbortOptions } from '../../concurrency/abort.js';
 import { NO_CLIENT, type Origin } from '../../concurrency/change-origin.js';
 import { VarveError } from '../../errors/errors.js';
@@ -26,6 +27,8 @@ const UNTIL_REPAIRED: ReadonlySet<string> = new Set([...REPEATABLE, 'MACHINE_FAI
 /** A batch of commands, or one encoded question. */
 interface Call extends CommandBatch {
   readonly isQuestion?: true;
+  /** The attempts that are not known to have failed. Any of them may have applied the commands. */
+  openAttempts: number;
 }
 
 /** Commands that are applied exactly once and in order, through leader changes and moves: see `MachineHandle.session`. */
@@ -41,12 +44,10 @@ export class MachineSession<Machine extends AnyStateMachine = AnyStateMachine> {
   #inFlight: Promise<MachineResult | VarveError>[] = [];
   /** The sequence number of the first batch in the queue. */
   #answered = 0;
-  /** Sequence numbers below this one have been sent. */
-  #sent = 0;
   #id: number | undefined;
   #pumping: Promise<void> | undefined;
   #ended: VarveError | undefined;
-  #closing: Promise<void> | undefined;
+  readonly #closing = new Closing('the session was closed');
 
   /** @internal */
   constructor(route: MachineRoute) {
@@ -55,12 +56,12 @@ export class MachineSession<Machine extends AnyStateMachine = AnyStateMachine> {
     this.#nonce = environment.randomBytes(6).readUIntBE(0, 6);
     this.#batcher = new Batcher(route, environment, (batch) => this.#add(batch), BLANK_REQUEST);
     // Retry without a deadline: an attempt with an unknown outcome may have opened the session, and ending it needs its id.
-    this.#opened = route
-      .retry(REPEATABLE, ['open', this.#nonce, self.id, self.incarnation], undefined, Number.POSITIVE_INFINITY)
-      .then(
-        (id) => (this.#id = id as number),
-        (error: VarveError) => void this.#fail(error),
-      );
+    // But once this node's disk has failed, no retry can help, and each further session would retry for ever.
+    const timeoutMs = route.diskFailure === undefined ? Number.POSITIVE_INFINITY : TIMEOUT_MS;
+    this.#opened = route.retry(REPEATABLE, ['open', this.#nonce, self.id, self.incarnation], undefined, timeoutMs).then(
+      (id) => (this.#id = id as number),
+      (error: VarveError) => void this.#fail(error),
+    );
   }
 
   /** Why the session takes no more commands; undefined while it does. An expiry is noticed only by the next command. */
@@ -72,7 +73,7 @@ export class MachineSession<Machine extends AnyStateMachine = AnyStateMachine> {
    * Applies a command after all earlier ones of this session. Answers arrive in the same order.
    * @param body stored beside the command as it is: see `Entry.body`
    * @throws VarveError INVALID_ARGUMENT, BATCH_TOO_LARGE, OVERLOADED: it was refused. If the session ends, because it expired or had no answer
-   *   for 30 s: OUTCOME_UNKNOWN for commands that were sent, of which a prefix was applied, and SESSION_EXPIRED for later ones
+   *   for 30 s: OUTCOME_UNKNOWN for commands that may have been applied, of which a prefix was, and SESSION_EXPIRED for the others
    */
   submit(command: CommandOf<Machine>, body?: Uint8Array, options?: AbortOptions): Promise<AnswerOf<Machine>> {
     return this.#submit(command, body, options?.signal, NO_CLIENT);
@@ -133,22 +134,21 @@ export class MachineSession<Machine extends AnyStateMachine = AnyStateMachine> {
    * Without an answer it resolves after 30 s, and the node keeps trying.
    */
   close(): Promise<void> {
-    this.#closing ??= this.#close();
-    return this.#closing;
+    const { environment, name } = this.#route;
+    const deadline = environment.monotonic() + TIMEOUT_MS;
+    const finish = (): Promise<void> | undefined => {
+      this.#batcher.flush();
+      this.#ended ??= new VarveError('CLOSED', `${name}: the session was closed`);
+      return this.#pumping;
+    };
+    return this.#closing.close(finish, () =>
+      within(environment, Math.max(0, deadline - environment.monotonic()), this.#end()),
+    );
   }
 
   /** Calls `close`, for `await using`. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
-  }
-
-  async #close(): Promise<void> {
-    this.#batcher.flush();
-    this.#ended ??= new VarveError('CLOSED', `${this.#route.name}: the session was closed`);
-    const { environment } = this.#route;
-    const deadline = environment.monotonic() + TIMEOUT_MS;
-    await this.#pumping;
-    await this.#waitAtMost(Math.max(0, deadline - environment.monotonic()), this.#end());
   }
 
   async #end(): Promise<void> {
@@ -160,42 +160,47 @@ export class MachineSession<Machine extends AnyStateMachine = AnyStateMachine> {
     await end(REPEATABLE).catch(() => void end(UNTIL_REPAIRED).catch(() => {}));
   }
 
-  #add(batch: Call): void {
+  #add(batch: Omit<Call, 'openAttempts'>): void {
     if (this.#ended !== undefined) {
       rejectAll(batch, this.#ended);
       return;
     }
-    this.#queue.push({ ...batch, bytes: Buffer.from(batch.bytes) });
+    this.#queue.push({ ...batch, bytes: Buffer.from(batch.bytes), openAttempts: 0 });
     this.#batcher.hold(true);
     // Send at once only if calls are in flight. Otherwise the send loop is about to send, or is waiting to retry.
     if (this.#inFlight.length > 0) this.#send();
     this.#pumping ??= this.#pump();
   }
 
-  #send(): void {
-    if (this.#queue[0]!.isQuestion) this.#sendQuestions();
-    else this.#sendCommands();
+  #send(leftMs = TIMEOUT_MS): void {
+    if (this.#queue[0]!.isQuestion) this.#sendQuestions(leftMs);
+    else this.#sendCommands(leftMs);
   }
 
   /** Questions in flight were sent together, so one leader answers them in order, and none sees an older state than the one before. */
-  #sendQuestions(): void {
+  #sendQuestions(leftMs: number): void {
     if (this.#inFlight.length > 0) return;
     for (const { bytes, isQuestion } of this.#queue) {
       if (!isQuestion || this.#inFlight.length === QUESTIONS_IN_FLIGHT) return;
-      this.#inFlight.push(this.#route.call(['ask'], bytes).catch((error: VarveError) => error));
+      this.#inFlight.push(this.#route.call(['ask'], bytes, leftMs).catch((error: VarveError) => error));
     }
   }
 
-  #sendCommands(): void {
+  #sendCommands(leftMs: number): void {
     while (this.#inFlight.length < Math.min(SESSION_WINDOW, this.#queue.length)) {
       const { length } = this.#inFlight;
       const sequence = this.#answered + length;
       const batch = this.#queue[length]!;
       if (batch.isQuestion) return;
       const bytes = withSubstitutes(batch.bytes, batch.waiters);
-      const call = this.#route.call(['request', this.#id!, this.#nonce, sequence, this.#answered], bytes);
-      this.#inFlight.push(call.catch((error: VarveError) => error));
-      this.#sent = Math.max(this.#sent, sequence + 1);
+      const call = this.#route.call(['request', this.#id!, this.#nonce, sequence, this.#answered], bytes, leftMs);
+      const note = (result: MachineResult | VarveError): typeof result => {
+        if (result instanceof VarveError ? NOT_APPLIED.has(result.code) : !Buffer.isBuffer(result))
+          batch.openAttempts--;
+        return result;
+      };
+      batch.openAttempts++;
+      this.#inFlight.push(call.then(note, note));
     }
   }
 
@@ -215,7 +220,7 @@ export class MachineSession<Machine extends AnyStateMachine = AnyStateMachine> {
     const deadline = route.environment.monotonic() + TIMEOUT_MS;
     if (this.#id === undefined) await this.#whenOpened();
     for (let attempt = 0; ; attempt++) {
-      this.#send();
+      this.#send(deadline - route.environment.monotonic());
       const result = await this.#inFlight[0]!;
       if (Buffer.isBuffer(result)) return this.#deliver(result);
       if (this.#queue[0]!.isQuestion && result instanceof VarveError && result.code === 'INVALID_ARGUMENT') {
@@ -225,6 +230,7 @@ export class MachineSession<Machine extends AnyStateMachine = AnyStateMachine> {
       if (result === 'ended') throw this.#expired('the leader has ended it');
       this.#inFlight = [];
       if (result instanceof VarveError && !REPEATABLE.has(result.code)) throw result;
+      if (route.diskFailure !== undefined) throw route.diskFailure;
       if (route.environment.monotonic() >= deadline) throw this.#expired(`no answer in ${TIMEOUT_MS} ms (${result})`);
       await route.pause(attempt);
     }
@@ -244,7 +250,7 @@ export class MachineSession<Machine extends AnyStateMachine = AnyStateMachine> {
     } else {
       // The request was cut, which made the others in flight void.
       this.#answered += SESSION_WINDOW;
-      this.#queue[0] = rest;
+      this.#queue[0] = { ...rest, openAttempts: 0 };
       this.#inFlight = [];
     }
   }
@@ -255,20 +261,8 @@ export class MachineSession<Machine extends AnyStateMachine = AnyStateMachine> {
     this.#batcher.hold(this.#queue.length > 0);
   }
 
-  /** @param work never rejects */
-  #waitAtMost(ms: number, work: Promise<unknown>): Promise<void> {
-    const { environment } = this.#route;
-    return new Promise((resolve) => {
-      const timer = environment.after(ms, resolve);
-      void work.then(() => {
-        environment.cancel(timer);
-        resolve();
-      });
-    });
-  }
-
   async #whenOpened(): Promise<void> {
-    await this.#waitAtMost(TIMEOUT_MS, this.#opened);
+    await within(this.#route.environment, TIMEOUT_MS, this.#opened);
     if (this.#id === undefined) throw this.#expired(`no leader opened it in ${TIMEOUT_MS} ms`);
   }
 
@@ -280,8 +274,11 @@ export class MachineSession<Machine extends AnyStateMachine = AnyStateMachine> {
     this.#ended ??= reason;
     const message = `${reason.message}; the command may or may not have been applied`;
     const unknown = new VarveError('OUTCOME_UNKNOWN', message, { cause: reason });
-    for (const [i, batch] of this.#queue.splice(0).entries()) {
-      rejectAll(batch, this.#answered + i < this.#sent ? unknown : reason);
+    // The machine applies batches in order, so none that follows an unapplied one was applied.
+    let mayBeApplied = true;
+    for (const batch of this.#queue.splice(0)) {
+      mayBeApplied &&= batch.openAttempts > 0;
+      rejectAll(batch, mayBeApplied ? unknown : reason);
     }
     void this.close();
   }
