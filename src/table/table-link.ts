@@ -1,8 +1,10 @@
 /** Opens or creates a table, and carries a handle's requests to its leader: in a local folder, from a node, or from a plain client. */
+import { attemptMsWithin } from '../concurrency/backoff.js';
 import { REPEATABLE } from '../concurrency/repeated-errors.js';
 import { checkInteger, invalid, isObject } from '../errors/arguments.js';
 import { createTopic, listTopics, type TopicSummary } from '../client/admin/topics.js';
 import { type ClientRuntime, ClusterClient } from '../client/cluster-client.js';
+import type { NodeLink } from '../client/node-link.js';
 import type { ClientOptions } from '../client/options.js';
 import { resolveClientOptions } from '../client/resolved-options.js';
 import { crcOf, responseBytes } from '../cluster/machine/call-replies.js';
@@ -16,7 +18,7 @@ import { EmbeddedMachineLog } from '../machine/embedded-machine.js';
 import { RunningMachine } from '../machine/running-machine.js';
 import { pack, unpack } from '../machine/values.js';
 import { defaultMemoryLimitBytes } from '../system/memory-limit.js';
-import { retry, timeoutError } from '../concurrency/retry.js';
+import { retry, retryWithin, timeoutError } from '../concurrency/retry.js';
 import { FrameType } from '../rpc/protocol.js';
 import { openStore } from '../store/store.js';
 import { isTopicName, TABLE_MACHINE } from '../conventions/topic-name.js';
@@ -169,9 +171,12 @@ async function openLocal(name: string, options: LinkOptions, warn: (error: Varve
     if (running.clock.leadMs > 0) process.once('beforeExit', recordDate);
     const close = async (): Promise<void> => {
       process.off('beforeExit', recordDate);
-      if (running.isLeading) await machine.beforeClose();
-      running.close();
-      return store.close();
+      try {
+        if (running.isLeading) await machine.beforeClose();
+      } finally {
+        running.close();
+        await store.close();
+      }
     };
     return { name, environment, isLocal: true, send, close };
   } catch (error) {
@@ -189,9 +194,9 @@ async function openOnNode(node: Node, name: string, options: LinkOptions): Promi
   checkUsable(await cluster.ensureTopic(name, topicOf(options), wait), options);
   const { route } = node.machine(name, 0);
   let isOpen = true;
-  const attempt = async (_: Request, encode: () => Buffer): Promise<unknown> => {
+  const attempt = async (_: Request, encode: () => Buffer, leftMs: number): Promise<unknown> => {
     cluster.closing.throwIfAborted();
-    return unpack((await route.call(['table'], encode())) as Buffer);
+    return unpack((await route.call(['table'], encode(), leftMs)) as Buffer);
   };
   const close = async (): Promise<void> => {
     isOpen = false;
@@ -214,15 +219,24 @@ async function openAsClient(name: string, options: LinkOptions, runtime?: Client
   ) => {
     const bytes = encode?.() ?? pack(request);
     const header: MachineCallHeader = [name, 0, topicId, crcOf(bytes), ['table']];
-    const reply = await cluster.withLeader(name, 0, timeoutMs, async (link, knownId, leftMs) => {
+    const ask = async (link: NodeLink, knownId: string, leftMs: number): Promise<Buffer | undefined> => {
       // Either the metadata is stale, or another table has taken the name.
       if (knownId !== topicId && (await listTopics(cluster, [name]))[0]?.topicId !== topicId) return undefined;
-      return observed(link.request(FrameType.MachineCall, header, leftMs, [bytes]).then(responseBytes), onFailure);
-    });
+      return observed(
+        link.request(FrameType.MachineCall, header, attemptMsWithin(leftMs), [bytes]).then(responseBytes),
+        onFailure,
+      );
+    };
+    const reply = await cluster.withLeader(name, 0, timeoutMs, ask, isOfSession(request));
     if (reply === undefined) throw new VarveError('UNKNOWN_TOPIC', `table "${name}" was deleted`);
     return unpack(reply) as never;
   };
   return { name, environment: cluster.environment, send, close: async () => cluster.close() };
+}
+
+/** Only writes have a session. */
+function isOfSession([kind, session]: Request): boolean {
+  return kind === 'open' || kind === 'end' || (kind === 'calls' && session !== null);
 }
 
 async function ensureTopic(cluster: ClusterClient, name: string, options: LinkOptions): Promise<TopicSummary> {
@@ -250,7 +264,7 @@ function sender(
   name: string,
   environment: Environment,
   options: LinkOptions,
-  attempt: (request: Request, encode: () => Buffer) => Promise<unknown>,
+  attempt: (request: Request, encode: () => Buffer, leftMs: number) => Promise<unknown>,
   mayRecover: () => boolean,
 ): TableLink['send'] {
   // A write that waited for a full disk would hold back the deletions after it.
@@ -258,8 +272,8 @@ function sender(
   const { requestTimeoutMs = DEFAULT_TIMEOUT_MS } = options;
   return (request, { encode = () => pack(request), onFailure, timeoutMs = requestTimeoutMs } = {}) => {
     const timedOut = (cause: VarveError): VarveError => timeoutError(`table "${name}"`, timeoutMs, cause);
-    return retry(environment, { when, timeoutMs, timedOut }, () =>
-      observed(attempt(request, encode), onFailure),
+    return retryWithin(environment, { when, timeoutMs, timedOut }, (leftMs) =>
+      observed(attempt(request, encode, leftMs), onFailure),
     ) as never;
   };
 }

@@ -135,6 +135,7 @@ interface StreamHost<Value, TableKey, TableValue> {
   readonly encoding: { encode(value: Value): unknown; decode(bytes: Buffer): Value };
   /** Runs a call in order with the handle's other calls, once the handle is open, and passes it the handle's current reads and polls. */
   whenOpen<T>(call: (reads: PinnedReads, polls: WatchPolls) => Promise<T>): Promise<T>;
+  isOpening(): boolean;
   attempt(
     conditions: readonly TableCondition<TableKey>[],
     operations: TableOperation<TableKey, TableValue>[],
@@ -169,33 +170,29 @@ export class TableStreams<Value = string, TableKey = string, TableValue = Value>
    * @returns where each stream ends after its records; false if an expectation or a condition failed, and nothing was written
    * @throws VarveError BATCH_TOO_LARGE; UNSUPPORTED_VERSION below feature level 11, or 12 in an ordered set; as a batch
    */
-  append(
+  async append(
     appends: readonly StreamAppend<Value>[],
     options: StreamAppendOptions<TableKey, TableValue> = {},
   ): Promise<StreamEnd[] | false> {
-    return this.#host.whenOpen(async ({ queue }) => {
-      if (!Array.isArray(appends)) throw invalid('appends', appends, 'an array of { stream, values }');
-      checkOptionNames(options, ['conditions', 'operations']);
-      const { conditions = [], operations = [] } = options as StreamAppendOptions<TableKey, TableValue>;
-      const encoded = Array.from(appends, (append) => this.#encodeAppend(append));
-      const newId = 1 + ((this.#lastId ?? randomId(queue.link)) % MAX_STREAM_ID);
-      this.#lastId = newId;
-      const { revision, found } = await this.#host.attempt(conditions, operations, (plain, expected) => {
-        const call = ['append', plain, expected, this.#prefix, newId, encoded] as const;
-        return send(queue, this.#host.isOrdered ? [...call, true] : call);
-      });
-      return revision > 0 && found.map(({ revision: last, expiresAt: streamId }) => ({ last, streamId }));
+    if (!Array.isArray(appends)) throw invalid('appends', appends, 'an array of { stream, values }');
+    checkOptionNames(options, ['conditions', 'operations']);
+    const { conditions = [], operations = [] } = options as StreamAppendOptions<TableKey, TableValue>;
+    const encoded = Array.from(appends, (append) => this.#encodeAppend(append));
+    const { revision, found } = await this.#host.attempt(conditions, operations, (queue, plain, expected) => {
+      this.#lastId = 1 + ((this.#lastId ?? randomId(queue.link)) % MAX_STREAM_ID);
+      const call = ['append', plain, expected, this.#prefix, this.#lastId, encoded] as const;
+      return send(queue, this.#host.isOrdered ? [...call, true] : call);
     });
+    return revision > 0 && found.map(({ revision: last, expiresAt: streamId }) => ({ last, streamId }));
   }
 
   /**
    * Reads records at one revision of the table. A stream that does not exist has none.
    * @throws VarveError SESSION_EXPIRED as an iterator, if the records exceed one page of 4,096 or 1 MiB
    */
-  read(stream: string, options: StreamReadOptions = {}): Promise<StreamRecord<Value>[]> {
-    return this.#withReader(stream, async (reader) =>
-      (await reader.read(spanOf(options))).map((record) => this.#decode(record)),
-    );
+  async read(stream: string, options: StreamReadOptions = {}): Promise<StreamRecord<Value>[]> {
+    const span = spanOf(options);
+    return (await this.#withReader(stream, (reader) => reader.read(span))).map((record) => this.#decode(record));
   }
 
   /**
@@ -203,14 +200,13 @@ export class TableStreams<Value = string, TableKey = string, TableValue = Value>
    * expectation.
    * @throws VarveError SESSION_EXPIRED as `read`; with options, also if the leader changes during the call
    */
-  readWithEnd(
+  async readWithEnd(
     stream: string,
     options: StreamReadOptions = {},
   ): Promise<StreamEnd & { records: StreamRecord<Value>[] }> {
-    return this.#withReader(stream, async (reader) => {
-      const { records, tail } = await reader.readWithTail(spanOf(options));
-      return { records: records.map((record) => this.#decode(record)), last: tail.number, streamId: tail.streamId };
-    });
+    const span = spanOf(options);
+    const { records, tail } = await this.#withReader(stream, (reader) => reader.readWithTail(span));
+    return { records: records.map((record) => this.#decode(record)), last: tail.number, streamId: tail.streamId };
   }
 
   /**
@@ -228,13 +224,13 @@ export class TableStreams<Value = string, TableKey = string, TableValue = Value>
    * Reads the records of all streams of an ordered set, in the order of their appends. Deleted records are left out.
    * @throws VarveError STREAM_DELETED if the order has another id; OFFSET_OUT_OF_RANGE if it does not reach `after`
    */
-  readAll(options: OrderReadOptions = {}): Promise<OrderedRecord<Value>[]> {
-    return this.#host.whenOpen(async ({ queue }) => {
-      checkOptionNames(options, ['after', 'orderId', 'limit']);
-      const { limit = ALL } = options as OrderReadOptions;
-      const records = await this.#orderReader(queue, this.#startOf(options)).read(checkInteger('limit', limit, 0));
-      return records.map((record) => this.#decodeOrdered(record));
-    });
+  async readAll(options: OrderReadOptions = {}): Promise<OrderedRecord<Value>[]> {
+    checkOptionNames(options, ['after', 'orderId', 'limit']);
+    const { limit = ALL } = options as OrderReadOptions;
+    checkInteger('limit', limit, 0);
+    const start = this.#startOf(options);
+    const records = await this.#host.whenOpen(({ queue }) => this.#orderReader(queue, start).read(limit));
+    return records.map((record) => this.#decodeOrdered(record));
   }
 
   /**
@@ -357,7 +353,7 @@ export class TableStreams<Value = string, TableKey = string, TableValue = Value>
     if (value === null || value === undefined) throw invalid('value', value, 'anything but null and undefined');
     const bytes = this.#host.encoding.encode(value);
     if (!isUint8Array(bytes)) throw invalid('encoded value', bytes, 'bytes: check the value encoding');
-    return bytes as Buffer;
+    return this.#host.isOpening() ? Buffer.from(bytes) : (bytes as Buffer);
   }
 
   /** The bytes are copied, since followers share them, and one kept value should not keep its whole reply. */

@@ -24,7 +24,11 @@ const FINE_STAGING: typeof STAGING = { operations: 1, bytes: 1, pieceBytes: 2500
 const EMPTY = Buffer.alloc(0);
 
 /** Sends a batch that has passed level's hooks and encodings. */
-export type BatchSender = (operations: readonly Operation[], conditions: readonly Condition[]) => Promise<Answer>;
+export type BatchSender = (
+  queue: CallQueue,
+  operations: readonly Operation[],
+  conditions: readonly Condition[],
+) => Promise<Answer>;
 
 const sizeOf = ([key, value]: Operation): number => key.length + (value?.length ?? 0);
 

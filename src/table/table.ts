@@ -1,13 +1,13 @@
 /** A handle of a table: the `abstract-level` interface, with conditions, expiry and watches. docs/reference/tables.md is the manual. */
 import { isUint8Array } from 'node:util/types';
-import {
-  type AbstractBatchOperation,
-  type AbstractBatchOptions,
-  type AbstractChainedBatch,
-  type AbstractDatabaseHooks,
-  AbstractLevel,
-  type AbstractPutOptions,
-  type AbstractSnapshot,
+import { GuardedLevel, operationsAtCall } from './guarded-level.js';
+import type {
+  AbstractBatchOperation,
+  AbstractBatchOptions,
+  AbstractChainedBatch,
+  AbstractDatabaseHooks,
+  AbstractPutOptions,
+  AbstractSnapshot,
 } from 'abstract-level';
 import { pathAtCall } from '../system/options-at-call.js';
 import { abortable, checkSignal } from '../concurrency/abort.js';
@@ -106,7 +106,7 @@ export interface Table<Key = string, Value = string> {
  * exactly once, and reads are linearizable. A local table emits `warning` with a `VarveError` when its background work fails.
  */
 // biome-ignore lint/suspicious/noUnsafeDeclarationMerging: the interface only widens the types of inherited members
-export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | Uint8Array | string, Key, Value> {
+export class Table<Key = string, Value = string> extends GuardedLevel<Buffer | Uint8Array | string, Key, Value> {
   readonly #options: LinkOptions;
   readonly #runtime: ClientRuntime | undefined;
   #calls!: CallQueue;
@@ -130,16 +130,15 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
   }
 
   /** Like `get`, with the key's revision and expiry. */
-  getEntry(
+  async getEntry(
     key: Key,
     options?: { readonly snapshot?: AbstractSnapshot | undefined },
   ): Promise<TableEntry<Value> | undefined> {
-    return this.#whenOpen(async () => {
-      const { value, revision, expiresAt } = await this.#readOne(this.#encodeKey(key), true, options);
-      return value === null
-        ? undefined
-        : { value: this.#decodeValue(value), revision, expiresAt: expiresAt || undefined };
-    });
+    const encoded = Buffer.from(checkKey(this.#encodeKey(key)));
+    const { value, revision, expiresAt } = await this.#whenOpen(() => this.#readOne(encoded, true, options));
+    return value === null
+      ? undefined
+      : { value: this.#decodeValue(value), revision, expiresAt: expiresAt || undefined };
   }
 
   /** Applies all of the operations or none. */
@@ -162,11 +161,11 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
    * Applies a batch if all conditions hold, atomically.
    * @returns the batch's revision; false if a condition failed, and nothing was written
    */
-  batchIf(
+  async batchIf(
     conditions: readonly TableCondition<Key>[],
     operations: TableOperation<Key, Value>[],
   ): Promise<number | false> {
-    return this.#whenOpen(async () => (await this.#attempt(conditions, operations)).revision || false);
+    return (await this.#attempt(conditions, operations)).revision || false;
   }
 
   /**
@@ -181,6 +180,7 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
       encoding: this.valueEncoding<V, V>(valueEncoding as never),
       whenOpen: (call) => this.#whenOpen(() => call(this.#reads, this.#polls)),
       attempt: (conditions, operations, send) => this.#attempt(conditions, operations, send),
+      isOpening: () => this.status === 'opening',
     });
   }
 
@@ -233,9 +233,12 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
   /** @internal */
   async _close(): Promise<void> {
     this.#polls.close();
-    await this.#calls.close();
-    await this.#reads.close();
-    await this.#calls.link.close();
+    try {
+      await this.#calls.close();
+      await this.#reads.close();
+    } finally {
+      await this.#calls.link.close();
+    }
   }
 
   /** @internal */
@@ -274,7 +277,7 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
     const attempt = options[ATTEMPT];
     const encoded = operations.map(operationOf);
     const conditions = attempt?.conditions ?? [];
-    const answer = await (attempt?.send?.(encoded, conditions) ?? writeBatch(this.#calls, encoded, conditions));
+    const answer = await (attempt?.send ?? writeBatch)(this.#calls, encoded, conditions);
     if (attempt !== undefined) attempt.answer = answer;
     // Throwing keeps level from emitting a `write` event.
     if (answer.revision === 0) throw attempt;
@@ -318,9 +321,10 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
     if (!Array.isArray(conditions)) throw invalid('conditions', conditions, 'an array of { key, revision }');
     const attempt: Attempt = { conditions: conditions.map((condition) => this.#encodeCondition(condition)), send };
     const options = { [ATTEMPT]: attempt };
+    const kept = operationsAtCall(this, operations);
     try {
       // Level skips an empty batch, whose conditions still need an answer.
-      await (operations?.length === 0 ? this._batch([], options) : this.batch(operations, options as object));
+      await this.#whenOpen(() => (kept?.length === 0 ? this._batch([], options) : this.batch(kept, options as object)));
     } catch (error) {
       if (error !== attempt) throw error;
     }
@@ -363,7 +367,7 @@ export class Table<Key = string, Value = string> extends AbstractLevel<Buffer | 
 
   #encodeCondition(condition: TableCondition<Key>): Condition {
     checkOptionNames(condition, ['key', 'revision']);
-    return [checkKey(this.#encodeKey(condition.key)), checkInteger('revision', condition.revision, 0)];
+    return [Buffer.from(checkKey(this.#encodeKey(condition.key))), checkInteger('revision', condition.revision, 0)];
   }
 
   #encodeKey(key: Key): Buffer {
