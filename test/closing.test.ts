@@ -206,7 +206,7 @@ test.each(Object.keys(FAULTS).flatMap((fault) => seedsOf(sized(1, 20)).map((seed
             await close(name, limitMs, handle.close);
           }),
         );
-        await close('queue engine', 2000, () => engine.close());
+        await close('queue engine', 32_000, () => engine.close());
         await close('hand-over', node.options.electionMs, () => node.handOver());
         await close('node', 1000, () => node.close());
         expect(late).toEqual([]);

@@ -1,4 +1,5 @@
 /** The jobs of a worker in a node's process: a consumer in the node's own session, which ends with the node. */
+import { unknownQueue } from './contract/refusals.js';
 import { type Node, VarveError } from '../main.js';
 import type { Queue, QueueSettings } from './contract/types.js';
 import type { Lifetime } from './contract/waiting.js';
@@ -73,8 +74,4 @@ export class NodeJobs implements JobSource {
       if (answer === undefined && listener.isActive()) listener.onCutOff();
     }
   }
-}
-
-export function unknownQueue(name: string): VarveError {
-  return new VarveError('UNKNOWN_QUEUE', `queue ${JSON.stringify(name)} does not exist: declare() it first`);
 }

@@ -148,7 +148,7 @@ export class Redrive {
       queues: [target],
       message: redriven(message, this.#source.name),
     }));
-    await this.#engine.commit({ publish, skipDeleted: true });
+    await this.#engine.commit({ publish, skipDeleted: true, isBorrowed: true });
     // Check that the target still exists. Queue ids are never reused, so it then also existed at the commit.
     await this.#engine.touch(target);
   }

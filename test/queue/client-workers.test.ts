@@ -165,7 +165,9 @@ test.each(['the same', 'another'])(
       const publish = (sequence: number) => queues.publish('jobs', { body: `${sequence}`, producer: 'web', sequence });
       await publish(1);
       first.cut(true);
-      await expect(publish(2)).rejects.toThrow(/timed out/);
+      // This call ends the connection, so the message never leaves the client.
+      await expect(queues.stats('jobs')).rejects.toMatchObject({ code: 'TIMEOUT' });
+      await expect(publish(2)).rejects.toMatchObject({ code: 'TIMEOUT' });
       await cluster.sleep(60_000);
       first.cut(false);
       if (which === 'another') ({ queues } = await cluster.queueClient());
@@ -210,12 +212,13 @@ test('a redrive does not go on with a new queue of its name', () =>
     await queues.declare('failed');
     await queues.publish('failed', { body: 'old' });
     // A redrive counts the ready messages before it moves any. The queue is replaced between the two.
-    const stats = queues.stats.bind(queues);
-    vi.spyOn(queues, 'stats').mockImplementationOnce(async (queue) => {
+    const engine = cluster.engine(1);
+    const stats = engine.stats.bind(engine);
+    vi.spyOn(engine, 'stats').mockImplementationOnce(async (queue) => {
       const counted = await stats(queue);
-      await queues.delete('failed');
-      await queues.declare('failed');
-      await queues.publish('failed', { body: 'new' });
+      await engine.delete('failed');
+      await engine.declare('failed');
+      await engine.publish('failed', { body: 'new' });
       return counted;
     });
     await expect(queues.redrive('failed', { to: 'mail' })).rejects.toMatchObject({ code: 'UNKNOWN_QUEUE' });

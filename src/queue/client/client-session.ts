@@ -2,6 +2,8 @@
  * A client's worker session on one shard (shard/worker-sessions.ts). All its workers of that shard's queues share one long poll, which also
  * renews the lease. Deliveries are pulled by number, so a change of leader neither repeats nor skips one.
  */
+import { AttemptLimit } from '../../concurrency/backoff.js';
+import { PendingCalls } from '../../concurrency/closing.js';
 import { VarveError } from '../../main.js';
 import type { DeliveryPage, SentDelivery, SessionName } from '../contract/client-calls.js';
 import { withRevision } from '../contract/revisions.js';
@@ -33,18 +35,27 @@ export class ClientSession implements DeliveryHost {
   readonly #onError: (error: Error) => void;
   readonly #consumers = new Map<number, ClientConsumer>();
   /** The calls that have no answer yet, except for the poll. None rejects. */
-  readonly #pending = new Set<Promise<unknown>>();
+  readonly #pending = new PendingCalls();
+  /** Those of the calls that carry a job's result, together with the other sessions'. */
+  readonly #results: PendingCalls;
   readonly #opened: Promise<void>;
   #lastConsumer = 0;
   /** Deliveries up to this number have been received. */
   #after = 0;
   #unsent: Settlements | undefined;
 
-  constructor(link: QueueLink, firstQueue: Queue, leaseMs: number, onError: (error: Error) => void) {
+  constructor(
+    link: QueueLink,
+    firstQueue: Queue,
+    leaseMs: number,
+    results: PendingCalls,
+    onError: (error: Error) => void,
+  ) {
     const shard = shardOf(firstQueue.id);
     this.#link = link;
     this.#name = [shard, link.lifetime.environment.randomBytes(12).toString('hex')];
     this.#leaseMs = leaseMs;
+    this.#results = results;
     this.#onError = onError;
     this.#opened = link.call<'open'>(['open', this.#name, leaseMs, firstQueue.name], { shard }).then((after) => {
       this.#after = after;
@@ -81,7 +92,7 @@ export class ClientSession implements DeliveryHost {
   async submit(command: CommandOf<'reject'> | CommandOf<'extend'>, body?: Buffer): Promise<boolean> {
     const answer =
       command[0] === 'reject'
-        ? this.#tell<'reject'>(['reject', this.#name, command[1], body!])
+        ? this.#results.track(this.#tell<'reject'>(['reject', this.#name, command[1], body!]))
         : this.#tell<'extend'>(['extend', this.#name, command[1], command[2] ?? null]);
     return (await answer) === true;
   }
@@ -96,8 +107,8 @@ export class ClientSession implements DeliveryHost {
     return missed.then((positions) => positions?.has(position) === false);
   }
 
-  async idle(): Promise<void> {
-    await Promise.all(this.#pending);
+  idle(): Promise<void> {
+    return this.#pending.settled();
   }
 
   /** Ends the session once the results so far are stored. Deliveries that are still unsettled then count as failed. Never rejects. */
@@ -109,7 +120,7 @@ export class ClientSession implements DeliveryHost {
     await this.#tell<'end'>(['end', this.#name, this.#after]);
   }
 
-  /** Makes a call until the leader answers, or the lease is over anyway. @returns undefined if the session has ended */
+  /** Makes a call until the leader answers, also through a full disk. @returns undefined if the session has ended */
   #tell<N extends 'settle' | 'reject' | 'extend' | 'drain' | 'cancel' | 'end'>(
     call: Call<N>,
   ): Promise<Answer<N> | undefined> {
@@ -118,13 +129,7 @@ export class ClientSession implements DeliveryHost {
       if (error.code !== 'SESSION_EXPIRED' && error.code !== 'CLOSED') this.#onError(error);
       return undefined;
     });
-    return this.#track(answer);
-  }
-
-  #track<T>(answer: Promise<T>): Promise<T> {
-    this.#pending.add(answer);
-    void answer.then(() => this.#pending.delete(answer));
-    return answer;
+    return this.#pending.track(answer);
   }
 
   #collectSettlements(): Settlements {
@@ -135,7 +140,7 @@ export class ClientSession implements DeliveryHost {
       const positions = await this.#tell<'settle'>(['settle', this.#name, list]);
       return positions && new Set(positions);
     });
-    return { list, count: 0, missed: this.#track(missed) };
+    return { list, count: 0, missed: this.#results.track(this.#pending.track(missed)) };
   }
 
   async #cancel(id: number, lastSeen: number): Promise<void> {
@@ -156,8 +161,8 @@ export class ClientSession implements DeliveryHost {
     while (!this.isEnded) {
       const isBusy = [...this.#consumers.values()].some(({ listener }) => listener.hasJobs());
       const waitMs = Math.floor(Math.min(isBusy ? POLL_MS.busy : POLL_MS.idle, this.#leaseMs / 3));
-      const attemptMs = waitMs + Math.min(POLL_SLACK_MS, this.#leaseMs / 3);
-      const options = { shard: this.#name[0], attemptMs, timeoutMs: Infinity, onFailure };
+      const limit = new AttemptLimit(lifetime.environment, waitMs + Math.min(POLL_SLACK_MS, this.#leaseMs / 3));
+      const options = { shard: this.#name[0], limit, timeoutMs: Infinity, onFailure };
       try {
         const page = await this.#link.call<'poll'>(['poll', this.#name, this.#after, waitMs], options);
         heardAt = monotonic();

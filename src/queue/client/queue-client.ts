@@ -1,4 +1,6 @@
 /** The queues of a cluster, from another process: `openQueues({ brokers })`. */
+import { copyOfData } from '../../concurrency/data-copy.js';
+import { Closing, PendingCalls, within } from '../../concurrency/closing.js';
 import type { ClientRuntime } from '../../client/cluster-client.js';
 import { asError, callSafely, warnOfCallbackErrors } from '../../diagnostics/callback-errors.js';
 import { BOOLEAN, check, checkFields, FUNCTION, integer } from '../../errors/arguments.js';
@@ -32,13 +34,13 @@ import { shardOf } from '../shard/shard-commands.js';
 import { type JobListener, type JobSource, type Subscription, Worker } from '../worker.js';
 import { ClientSession } from './client-session.js';
 import { QueueLink } from './queue-link.js';
-import { QueuePublisher } from './queue-publisher.js';
+import { QueueWriter } from './queue-writer.js';
 
-/** How long `close` waits for the answers to messages and results that are on their way. */
+/** How long `close` waits to end the workers' sessions, which would otherwise expire. */
 const CLOSE_MS = 2000;
 const LIMITS = { bodyBytes: CLIENT_MESSAGE_BYTES, headBytes: 512 * 1024 };
-/** Idle publishers are dropped above this count, for a program that publishes to ever new queues. */
-const MAX_PUBLISHERS = 1000;
+/** Idle writers are dropped above this count, for a program that publishes to ever new queues. */
+const MAX_WRITERS = 1000;
 
 /** Resolves once a node has answered, so that a wrong address or an old cluster shows at the start. */
 export async function openClient(options: ClientQueueOptions, runtime?: ClientRuntime): Promise<Queues> {
@@ -59,11 +61,12 @@ class QueueClient implements Queues {
   readonly #link: QueueLink;
   readonly #jobs: ClientJobs;
   readonly #warnings: DeclarationWarnings;
-  /** The publishers, by the name of their queue. */
-  readonly #publishers = new Map<string, QueuePublisher>();
+  /** The writers, by the name of their queue. */
+  readonly #writers = new Map<string, QueueWriter>();
+  #sweepAtSize = MAX_WRITERS;
   readonly #producer: string;
   #sequence = 0;
-  #closing: Promise<void> | undefined;
+  readonly #closing = new Closing('the queues are closed');
 
   constructor(link: QueueLink, leaseMs: number, onEvent: (event: NodeEvent) => void) {
     this.#link = link;
@@ -72,9 +75,10 @@ class QueueClient implements Queues {
     this.#producer = link.lifetime.environment.randomBytes(12).toString('base64url');
   }
 
-  async declare(name: string, settings: QueueSettings = {}): Promise<Declaration> {
-    checkDeclaration(name, settings);
-    const declaration = await this.#link.call<'declare'>(['declare', name, settings]);
+  async declare(name: string, given: QueueSettings = {}): Promise<Declaration> {
+    checkDeclaration(name, given);
+    const settings = copyOfData(given);
+    const declaration = await this.#writerOf(name).declare(settings);
     this.#warnings.compare(settings, declaration.queue);
     return declaration;
   }
@@ -87,7 +91,7 @@ class QueueClient implements Queues {
     const message = withBytes(given);
     checkMessage(message);
     checkPublishOptions(options);
-    if (this.#closing !== undefined) throw new VarveError('CLOSED', 'the queues are closed');
+    const { skipDeleted, onDuplicate } = options;
     const { producer, sequence, isProducerUnique } = message;
     const bytes = encodeMessage(message, LIMITS);
     const sent =
@@ -96,17 +100,17 @@ class QueueClient implements Queues {
         : ([bytes, producer, sequence!, isProducerUnique === true] as const);
     const publishTo = async (target: QueueTarget): Promise<boolean | 'duplicate'> => {
       try {
-        const result = await this.#publisherOf(target[0]).publish(target, sent);
+        const result = await this.#writerOf(target[0]).publish(target, sent);
         if (typeof result === 'object') throw new VarveError(...result);
         return result;
       } catch (error) {
-        if (options.skipDeleted && (error as VarveError).code === 'UNKNOWN_QUEUE') return true;
+        if (skipDeleted && (error as VarveError).code === 'UNKNOWN_QUEUE') return true;
         throw error;
       }
     };
     const targets = (Array.isArray(queue) ? queue : [queue]).map(targetOf);
     const results = await Promise.all(targets.map(publishTo));
-    if (results.includes('duplicate') && options.onDuplicate) callSafely(options.onDuplicate, this.#jobs.onError);
+    if (results.includes('duplicate') && onDuplicate) callSafely(onDuplicate, this.#jobs.onError);
     return !results.includes(false);
   }
 
@@ -117,7 +121,7 @@ class QueueClient implements Queues {
   }
 
   async stats(queue: string | Queue): Promise<QueueStats> {
-    return this.#link.call<'stats'>(['stats', await this.#afterPublishes(queue)]);
+    return this.#link.call<'stats'>(['stats', await this.#afterWrites(queue)]);
   }
 
   async peek(
@@ -126,59 +130,70 @@ class QueueClient implements Queues {
     options: Parameters<Queues['peek']>[2] = {},
   ): Promise<ListedMessage[]> {
     checkPeek(count, options);
-    const listed = await this.#link.call<'peek'>([
-      'peek',
-      await this.#afterPublishes(queue),
-      count,
-      options.state ?? 'ready',
-    ]);
+    const { state = 'ready' } = options;
+    const listed = await this.#link.call<'peek'>(['peek', await this.#afterWrites(queue), count, state]);
     return listed.map(([fields, bytes]) => ({ ...fields, message: decodeMessage(Buffer.from(bytes)) }));
   }
 
   async redrive(queue: string | Queue, options: Parameters<Queues['redrive']>[1] = {}): Promise<number> {
     checkRedrive(options);
-    // Every round names the queue by its id, so that none goes on with a new queue of that name.
-    const source = typeof queue === 'string' ? await this.#link.call<'find'>(['find', targetOf(queue)[0]]) : queue;
-    // Only the messages that are ready now are moved: any that fail again return to the tail, which could go on for ever.
-    const limit = Math.min(options.limit ?? Infinity, (await this.stats(source)).ready);
-    let moved = 0;
-    for (let count = 1; count > 0 && moved < limit; moved += count)
-      count = await this.#link.change<'redrive'>(['redrive', targetOf(source), options.to ?? null, limit - moved]);
-    return moved;
+    const { to = null, limit: maxCount = Infinity } = options;
+    const link = this.#link;
+    const target = targetOf(queue);
+    return this.#writerOf(target[0]).remove(target, async (pin) => {
+      // Every round names the queue by its id, so that none goes on with a new queue of that name.
+      const source = pin(await link.call<'find'>(['find', target[0]]));
+      // Only the messages that are ready now are moved: any that fail again return to the tail, which could go on for ever.
+      const limit = Math.min(maxCount, (await link.call<'stats'>(['stats', source])).ready);
+      let moved = 0;
+      for (let count = 1; count > 0 && moved < limit; moved += count)
+        count = await link.change<'redrive'>(target[0], () => ['redrive', source, to, limit - moved]);
+      return moved;
+    });
   }
 
   async purge(queue: string | Queue): Promise<number> {
-    return this.#link.change<'purge'>(['purge', await this.#afterPublishes(queue)]);
+    const target = targetOf(queue);
+    return this.#writerOf(target[0]).remove(target, (pin) =>
+      this.#link.change<'purge'>(target[0], (found) => ['purge', pin(found)]),
+    );
   }
 
   async delete(queue: string | Queue, options: Parameters<Queues['delete']>[1] = {}): Promise<number> {
     checkFields('delete options', options, { ifUnused: BOOLEAN, ifEmpty: BOOLEAN });
-    const target = await this.#afterPublishes(queue);
-    return this.#link.change<'delete'>(['delete', target, options.ifUnused === true, options.ifEmpty === true]);
+    const { ifUnused = false, ifEmpty = false } = options;
+    const target = targetOf(queue);
+    return this.#writerOf(target[0]).remove(target, (pin) =>
+      this.#link.change<'delete'>(target[0], (found) => ['delete', pin(found), ifUnused, ifEmpty]),
+    );
   }
 
   close(): Promise<void> {
-    const unanswered = (): Promise<unknown> =>
-      Promise.all([this.#jobs.close(), ...Array.from(this.#publishers.values(), ({ sending }) => sending)]);
-    this.#closing ??= this.#link.lifetime.within(CLOSE_MS, unanswered()).then(() => this.#link.close());
-    return this.#closing;
+    return this.#closing.close(
+      () => Promise.all([this.#jobs.close(), ...Array.from(this.#writers.values(), ({ sending }) => sending)]),
+      () => this.#link.close(),
+    );
   }
 
-  /** Lets a call see the messages that were published to its queue before it, also those that nobody has awaited. */
-  async #afterPublishes(queue: string | Queue): Promise<QueueTarget> {
+  /** Lets a read see the writes that were made for its queue before it, also those that nobody has awaited. */
+  async #afterWrites(queue: string | Queue): Promise<QueueTarget> {
     const target = targetOf(queue);
-    await this.#publishers.get(target[0])?.lastResult;
+    await this.#writers.get(target[0])?.lastResult;
     return target;
   }
 
-  #publisherOf(name: string): QueuePublisher {
-    let publisher = this.#publishers.get(name);
-    if (publisher !== undefined) return publisher;
-    if (this.#publishers.size >= MAX_PUBLISHERS)
-      for (const [each, { sending }] of this.#publishers) if (sending === undefined) this.#publishers.delete(each);
-    publisher = new QueuePublisher(this.#link);
-    this.#publishers.set(name, publisher);
-    return publisher;
+  /** @throws VarveError CLOSED */
+  #writerOf(name: string): QueueWriter {
+    this.#closing.check();
+    let writer = this.#writers.get(name);
+    if (writer !== undefined) return writer;
+    if (this.#writers.size >= this.#sweepAtSize) {
+      for (const [each, { sending }] of this.#writers) if (sending === undefined) this.#writers.delete(each);
+      this.#sweepAtSize = Math.max(MAX_WRITERS, 2 * this.#writers.size);
+    }
+    writer = new QueueWriter(this.#link, name);
+    this.#writers.set(name, writer);
+    return writer;
   }
 }
 
@@ -189,6 +204,8 @@ class ClientJobs implements JobSource {
   readonly #link: QueueLink;
   readonly #leaseMs: number;
   readonly #sessions = new Map<number, ClientSession>();
+  /** The results of jobs that no shard has answered yet. */
+  readonly #results = new PendingCalls();
   isClosed = false;
 
   constructor(link: QueueLink, leaseMs: number, onEvent: (event: NodeEvent) => void) {
@@ -208,7 +225,7 @@ class ClientJobs implements JobSource {
     if (this.isClosed) throw new VarveError('CLOSED', 'the queues are closed');
     const shard = shardOf(queue.id);
     if (this.#sessions.get(shard)?.isEnded !== false)
-      this.#sessions.set(shard, new ClientSession(this.#link, queue, this.#leaseMs, this.onError));
+      this.#sessions.set(shard, new ClientSession(this.#link, queue, this.#leaseMs, this.#results, this.onError));
     return this.#sessions.get(shard)!.subscribe(queue, listener);
   }
 
@@ -217,9 +234,13 @@ class ClientJobs implements JobSource {
     return settings;
   }
 
-  close(): Promise<unknown> {
+  /** A result is sent again for as long as it can count, so it has no time-out of its own, and gets that of a call. */
+  async close(): Promise<void> {
     this.isClosed = true;
-    return Promise.all(Array.from(this.#sessions.values(), (session) => session.close()));
+    const { environment } = this.lifetime;
+    const ended = Promise.all(Array.from(this.#sessions.values(), (session) => session.close()));
+    await within(environment, this.#link.timeoutMs, this.#results.settled());
+    await within(environment, CLOSE_MS, ended);
   }
 }
 

@@ -358,6 +358,8 @@ export interface QueueTransaction extends PublishOptions {
   readonly postpone?: readonly Delivery[] | undefined;
   /** Deliveries to reject. */
   readonly reject?: readonly Delivery[] | undefined;
+  /** The caller will not change the transaction, so it needs no copy, although a large one is encoded in several turns. @internal */
+  readonly isBorrowed?: boolean;
 }
 
 /** A dead-lettered message, as passed to a router. */
@@ -562,7 +564,8 @@ export interface QueueEngine {
   keepInTopics(queues: TopicQueues): void;
   /**
    * Closes the engine. Call this just before closing the node: other nodes then get this one's unsettled messages at once, instead of
-   * after `sessionTimeoutMs`. It takes at most 2 s, and never rejects.
+   * after `sessionTimeoutMs`. It waits for the writes so far, which fail after 30 s without a leader, and then for at most 2 s. It never
+   * rejects.
    */
   close(): Promise<void>;
 }

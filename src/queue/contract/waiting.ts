@@ -1,5 +1,6 @@
 /** Waits that use the node's clock, and end when the engine closes. */
 import { setMaxListeners } from 'node:events';
+import { timeoutError } from '../../concurrency/retry.js';
 import { backoffMs, CALL_BACKOFF } from '../../concurrency/backoff.js';
 import { type AbortOptions, type Environment, isTransient, retry, unlessAborted, VarveError } from '../../main.js';
 import { FilterScans } from './filter-scans.js';
@@ -76,12 +77,9 @@ export class Lifetime {
     return this.wait(backoffMs(CALL_BACKOFF, failures));
   }
 
-  /** Retries an idempotent call. @throws VarveError CLOSED; OUTCOME_UNKNOWN after 30 s */
+  /** Retries an idempotent call. @throws VarveError CLOSED; TIMEOUT after 30 s */
   retry<T>(what: string, attempt: () => Promise<T>, timeoutMs = TIMEOUT_MS): Promise<T> {
-    const timedOut = (cause: VarveError): Error =>
-      new VarveError('OUTCOME_UNKNOWN', `${what}: timed out after ${timeoutMs} ms; last error: ${cause.message}`, {
-        cause,
-      });
+    const timedOut = (cause: VarveError): Error => timeoutError(what, timeoutMs, cause);
     return retry(this.environment, { when: isRecoverable, timeoutMs, timedOut, signal: this.#closed.signal }, attempt);
   }
 }

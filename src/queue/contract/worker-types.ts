@@ -88,7 +88,8 @@ export interface Queues {
   /**
    * Stores a message in a queue, or in each of several. Calls for one queue take effect in call order.
    * @returns true once it is flushed; false if a queue was full
-   * @throws VarveError UNKNOWN_QUEUE, BATCH_TOO_LARGE, DISK_FULL, NOT_AUTHORIZED; OUTCOME_UNKNOWN after 30 s without a leader
+   * @throws VarveError UNKNOWN_QUEUE, BATCH_TOO_LARGE, DISK_FULL, NOT_AUTHORIZED; after 30 s without a leader, OUTCOME_UNKNOWN
+   *   if the message may be stored, and otherwise TIMEOUT or SESSION_EXPIRED
    */
   publish(queue: string | Queue | readonly Queue[], message: NewMessage, options?: JobPublishOptions): Promise<boolean>;
   /**
@@ -117,7 +118,10 @@ export interface Queues {
   purge(queue: string | Queue): Promise<number>;
   /** Deletes a queue. @returns how many messages were ready; @throws VarveError QUEUE_IN_USE, QUEUE_NOT_EMPTY */
   delete(queue: string | Queue, options?: { readonly ifUnused?: boolean; readonly ifEmpty?: boolean }): Promise<number>;
-  /** Aborts the signals of running jobs, and releases the connections or the folder. Stop the workers first. */
+  /**
+   * Waits for the writes and results so far, until their time-out. Then it aborts the signals of running jobs, and releases the connections
+   * or the folder. Stop the workers first.
+   */
   close(): Promise<void>;
 }
 

@@ -1,4 +1,5 @@
 /** Serves a client's calls other than those of its workers, with the client's rights. Any node does. */
+import { unknownQueue } from '../contract/refusals.js';
 import { NO_CLIENT, requireAwaited } from '../../concurrency/change-origin.js';
 import { check, integer, invalid, oneOf } from '../../errors/arguments.js';
 import { type Node, VarveError } from '../../main.js';
@@ -17,7 +18,6 @@ import type { Declaration, Message, Queue, QueueSettings, QueueStats } from '../
 import { isRecoverableElsewhere } from '../contract/waiting.js';
 import { addDeclarer, declarerFor, rightsToForward, withDeclarer } from '../declarers.js';
 import type { Engine } from '../engine.js';
-import { unknownQueue } from '../node-jobs.js';
 import { redriveHead } from '../redrive.js';
 import type { QueueCaller } from './queue-caller.js';
 
@@ -87,8 +87,8 @@ export class QueueService implements Served<Omit<QueueCalls, 'route' | 'start'>>
       await requireAwaited(this.#node.environment, this.#caller.origin);
       const results = await Promise.allSettled(messages.map((message) => this.#publishOne(queue, message)));
       // The client sends the whole batch again, since a message that it skipped would later count as stored.
-      const failed = results.find((each) => each.status === 'rejected');
-      if (failed !== undefined) throw failed.reason;
+      const failures = results.flatMap((each) => (each.status === 'rejected' ? [each.reason as VarveError] : []));
+      if (failures.length > 0) throw errorOfBatch(failures, results.length);
       return [queue.id, results.map((each) => (each as PromiseFulfilledResult<PublishResult>).value)];
     });
   }
@@ -172,6 +172,13 @@ export function checkClientsDeclaration(name: string, settings: QueueSettings): 
       'INVALID_ARGUMENT',
       `the setting ${own ?? 'deadLetter.router'} is for a broker in a node's process`,
     );
+}
+
+/** Any code but OUTCOME_UNKNOWN tells the client that none of the batch's messages was stored. */
+function errorOfBatch(failures: readonly VarveError[], count: number): VarveError {
+  const cause = failures.find(({ code }) => code === 'OUTCOME_UNKNOWN') ?? failures[0]!;
+  if (failures.length === count) return cause;
+  return new VarveError('OUTCOME_UNKNOWN', `only a part of the batch was stored: ${cause.message}`, { cause });
 }
 
 /** A queue without its metadata, which names its declarer. */

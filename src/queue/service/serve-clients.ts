@@ -2,6 +2,7 @@
  * Answers queue clients on a node: see contract/client-calls.ts. A node whose program has opened the engine serves them at once. A node of
  * `varve node` without a listener opens it when the cluster has queues, or when a client declares the first.
  */
+import { unknownQueue } from '../contract/refusals.js';
 import { isNotServed } from '../../errors/channel-errors.js';
 import { FEATURES, supports } from '../../conventions/features.js';
 import { invalid } from '../../errors/arguments.js';
@@ -9,14 +10,15 @@ import { type Node, VarveError } from '../../main.js';
 import { pinQueue } from '../administration.js';
 import { CLIENT_CHANNEL, type QueueCalls, type SessionName, type WorkerCalls } from '../contract/client-calls.js';
 import type { Engine } from '../engine.js';
-import { unknownQueue } from '../node-jobs.js';
 import { SHARD_TOPIC } from '../shard-reader.js';
 import { type ChannelClient, HeldBytes, QueueCaller } from './queue-caller.js';
 import { checkClientsDeclaration, QueueService } from './queue-calls.js';
 import { WorkerService } from './worker-calls.js';
 
-/** How long a request waits for this node's engine and topology. The client then asks another node. */
+/** How long a request waits for this node's engine. The client then asks another node. */
 const WAIT_MS = 3000;
+/** The same for a current topology. It is below the shortest attempt of a client, which thus learns that nothing was stored. */
+const CURRENT_MS = 500;
 
 /** Each call's kind: see docs/internals/stalls.md. A worker's calls concern only its own session. */
 const QUEUE_CALLS = {
@@ -98,9 +100,17 @@ class ClientService {
     };
     const engine = this.engine ?? (await this.#start(requireCreator));
     const requireSame = pinQueue(engine.topology, queue);
-    if (!engine.topology.isCurrent) await engine.topology.whenCurrent({}, WAIT_MS);
+    if (!engine.topology.isCurrent) await engine.topology.whenCurrent({}, CURRENT_MS);
     if (QUEUE_CALLS[name as keyof typeof QUEUE_CALLS] === 'undoes') requireSame();
-    return (new QueueService(node, engine, caller)[name as 'find'] as (...given: unknown[]) => unknown)(...given);
+    try {
+      return await (new QueueService(node, engine, caller)[name as 'find'] as (...given: unknown[]) => unknown)(
+        ...given,
+      );
+    } catch (error) {
+      // The session that has ended is this node's, and its next one can take the call. A client would give up on a session of its own.
+      if ((error as VarveError).code !== 'SESSION_EXPIRED') throw error;
+      throw new VarveError('NOT_LEADER', (error as VarveError).message, { cause: error });
+    }
   }
 
   async #answerWorker(name: keyof WorkerCalls, given: unknown[], caller: QueueCaller): Promise<unknown> {

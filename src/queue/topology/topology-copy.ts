@@ -98,9 +98,9 @@ export class TopologyCopy implements Topology {
     const deadline = environment.monotonic() + timeoutMs;
     options?.signal?.throwIfAborted();
     for (this.#lifetime.check(); !this.isCurrent; this.#lifetime.check()) {
-      if (environment.monotonic() >= deadline)
-        throw new VarveError('TIMEOUT', 'this node has no current list of queues');
-      await unlessAborted(options, () => this.#lifetime.wait(LEASE_MS, this.#advanced));
+      const leftMs = Math.ceil(deadline - environment.monotonic());
+      if (leftMs <= 0) throw new VarveError('TIMEOUT', 'this node has no current list of queues');
+      await unlessAborted(options, () => this.#lifetime.wait(Math.min(LEASE_MS, leftMs), this.#advanced));
     }
   }
 
@@ -177,10 +177,19 @@ export class TopologyCopy implements Topology {
 
   /** Resolves when this node and all lease holders have the change. @throws VarveError OUTCOME_UNKNOWN, CLOSED */
   complete(milestone: Milestone): Promise<void> {
-    return this.#lifetime.retry('the queue topology', async () => {
-      const { version } = await this.#request(['complete', milestone]);
-      await this.#catchUp(version);
-    });
+    return this.#lifetime
+      .retry('the queue topology', async () => {
+        const { version } = await this.#request(['complete', milestone]);
+        await this.#catchUp(version);
+      })
+      .catch((cause: VarveError) => {
+        if (cause.code !== 'TIMEOUT') throw cause;
+        throw new VarveError(
+          'OUTCOME_UNKNOWN',
+          `the change is stored, but some nodes may not show it: ${cause.message}`,
+          { cause },
+        );
+      });
   }
 
   async close(): Promise<void> {

@@ -539,7 +539,7 @@ export class Client implements Requester {
     }
     this.#forget(transaction);
     const ack = transaction.takeDeliveries();
-    await this.#engine.commit({ publish, ack, skipDeleted: true }).catch((error: unknown) => {
+    await this.#engine.commit({ publish, ack, skipDeleted: true, isBorrowed: true }).catch((error: unknown) => {
       for (const delivery of ack) void delivery.release();
       if (!hasCode(error, 'TRANSACTION_ABORTED', 'INVALID_ARGUMENT', 'BATCH_TOO_LARGE', 'DISK_FULL', 'OVERLOADED'))
         throw error;

@@ -61,6 +61,7 @@ export class Transaction {
       settled[outcome].map(({ delivery }) => delivery).filter(({ queue }) => !isStream(queue));
     try {
       await engine.commit({
+        isBorrowed: true,
         publish,
         ack: deliveries('ack'),
         release: deliveries('release'),

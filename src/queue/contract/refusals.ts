@@ -1,0 +1,12 @@
+/** The refusals of a call that names its queue, which are the same in a folder, from a client and on a node. */
+import { VarveError } from '../../main.js';
+
+export function unknownQueue(name: string): VarveError {
+  return new VarveError('UNKNOWN_QUEUE', `queue ${JSON.stringify(name)} does not exist: declare() it first`);
+}
+
+/** A purge, deletion or redrive has had to wait, and cannot tell that its queue is still the one that its caller meant. */
+export function laterQueue(name: string): VarveError {
+  const problem = `queue ${JSON.stringify(name)} may have been created while this call waited, and nothing was changed`;
+  return new VarveError('CHANGE_FAILED', `${problem}. Repeat the call if it is meant for that queue`);
+}
