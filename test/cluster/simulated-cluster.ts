@@ -189,13 +189,15 @@ export class SimulatedCluster {
       { ...this.client()[0], onEvent: (event) => events.push(event), ...options },
       runtime,
     );
+    const links = this.nodes.flatMap((node) => [
+      this.#network.link(machine, node.machine),
+      this.#network.link(node.machine, machine),
+    ]);
     const cut = (isCut: boolean) => {
-      for (const node of this.nodes)
-        for (const link of [this.#network.link(machine, node.machine), this.#network.link(node.machine, machine)])
-          link.isCut = isCut;
+      for (const link of links) link.isCut = isCut;
     };
     const sleep = (ms: number) => new Promise<void>((resolve) => process.environment.after(ms, resolve));
-    return { queues, events, process, sleep, cut, kill: () => machine.killProcess() };
+    return { queues, events, process, sleep, links, cut, kill: () => machine.killProcess() };
   }
 
   admin(options?: object): Admin {

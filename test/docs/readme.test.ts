@@ -27,6 +27,7 @@ const TYPESCRIPT = {
   'readme-replicated-log': replicated,
   'embedding-tour': reference('embedding').join('\n'),
   'table-streams': reference('table-streams')[0],
+  calls: reference('calls')[0],
   machines: reference('machines')[0],
   'host-process': reference('host-process')[0],
   queues: queues[0],
