@@ -123,7 +123,7 @@ describe('a connection', () => {
       }).then(async (listener) => {
         const connection = await open(listener, { connection: { scheduler } });
         scheduler.added = 0;
-        for (let i = 0; i < 100; i++) expect(connection.send(FrameType.Raft, [i])).toBe(true);
+        for (let i = 0; i < 100; i++) expect(connection.send(FrameType.RaftTable, [i])).toBe(true);
         expect(scheduler.added).toBe(1);
         expect(connection.outgoingBytes).toBeGreaterThan(0);
         scheduler.flush();
@@ -164,7 +164,7 @@ describe('a connection', () => {
     await expect(status).rejects.toMatchObject({ code: 'CONNECTION_LOST' });
     expect((await ended).code).toBe('CONNECTION_LOST');
     await expect(connection.request(FrameType.Produce, [])).rejects.toMatchObject({ code: 'CONNECTION_LOST' });
-    expect(connection.send(FrameType.Raft, [])).toBe(false);
+    expect(connection.send(FrameType.RaftTable, [])).toBe(false);
   });
 
   test('a request that was never sent is reported as not executed', async () => {
@@ -202,9 +202,9 @@ describe('a connection', () => {
     const first = connection.request(FrameType.Fetch, []).catch((error) => error);
     const second = connection.request(FrameType.Fetch, []).catch((error) => error);
     await expect(connection.request(FrameType.Fetch, [])).rejects.toMatchObject({ code: 'OVERLOADED' });
-    expect(connection.send(FrameType.Raft, [], [Buffer.alloc(600_000)])).toBe(true);
+    expect(connection.send(FrameType.RaftTable, [], [Buffer.alloc(600_000)])).toBe(true);
     expect(connection.writable).toBe(false);
-    expect(connection.send(FrameType.Raft, [], [Buffer.alloc(600_000)])).toBe(false);
+    expect(connection.send(FrameType.RaftTable, [], [Buffer.alloc(600_000)])).toBe(false);
     await new Promise<void>((resolve) => {
       connection.onWritable = resolve;
     });
@@ -264,7 +264,7 @@ describe('a handshake', () => {
   test('frames that come in one packet with the handshake reply reach the dialling side', async () => {
     const listener = await listen({
       onConnection: (connection) => {
-        queueMicrotask(() => connection.send(FrameType.Raft, ['at once']));
+        queueMicrotask(() => connection.send(FrameType.RaftTable, ['at once']));
       },
     });
     const seen = new Promise((resolve) => {

@@ -14,7 +14,7 @@ test('the handshake reply is sent before any frame from the owner of the connect
     port: 0,
     identity,
     onConnection: (connection) => {
-      connection.send(FrameType.Raft, []);
+      connection.send(FrameType.RaftTable, []);
     },
   });
   const types: number[] = [];
@@ -31,5 +31,5 @@ test('the handshake reply is sent before any frame from the owner of the connect
     connection.onClose = () => resolve();
     void listener.close();
   });
-  expect(types).toEqual([FrameType.Raft]);
+  expect(types).toEqual([FrameType.RaftTable]);
 });

@@ -44,7 +44,7 @@ test('a produce request whose response is too large for a frame closes its conne
   expect(cluster.events.filter(({ event }) => event === 'fatal')).toEqual([]);
 });
 
-test("a Raft message with a non-numeric partition closes the sender's connection", async () => {
+test("a Raft message with an endless partition number closes the sender's connection", async () => {
   const cluster = await simulateCluster(3, { heartbeatMs: 200, electionMs: 1000 });
   const leader = await cluster.leader();
   await cluster.stopNode(3);
@@ -69,7 +69,7 @@ test("a Raft message with a non-numeric partition closes the sender's connection
     reason = error;
   };
   connection.onFrame = () => {};
-  connection.send(FrameType.Raft, [[staticTopicId('test', 'events'), 'constructor', [8, 1], 0]]);
+  connection.send(FrameType.RaftTable, [[staticTopicId('test', 'events')], Buffer.of(0, ...Array(12).fill(0x80))]);
   await until('the connection is closed', () => reason !== undefined);
   expect(reason).toMatchObject({ code: 'PROTOCOL_ERROR' });
   const client = await cluster.client(leader === 3 ? await cluster.leader() : leader);

@@ -177,7 +177,7 @@ describe('a client that is connected', () => {
     const ended = new Promise((resolve) => {
       client.connection.onClose = resolve;
     });
-    client.connection.send(FrameType.Raft, []);
+    client.connection.send(FrameType.RaftTable, []);
     expect(await ended).toMatchObject({ code: 'PROTOCOL_ERROR' });
   });
 });

@@ -1,12 +1,7 @@
 // Both Raft frame formats carry the same messages, and a malformed table is refused.
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import {
-  type RaftFrameBuilder,
-  RaftListBuilder,
-  RaftTableBuilder,
-  readRaftFrame,
-} from '../../../src/cluster/wire/raft-frames.js';
+import { RaftTableBuilder, readRaftFrame } from '../../../src/cluster/wire/raft-frames.js';
 import { encodeFrame, FrameDecoder } from '../../../src/rpc/frame.js';
 import { FrameType, MAX_FRAME_BYTES } from '../../../src/rpc/protocol.js';
 
@@ -29,18 +24,15 @@ const field = fc.oneof(
 );
 const entry = fc.tuple(fc.constantFrom('a', 'b', 'c'), fc.nat(), fc.array(field, { maxLength: 9 }), fc.string());
 
-test.each([RaftListBuilder, RaftTableBuilder])(
-  'with %o, consecutive Raft frames are decoded as they were built',
-  (Builder) => {
-    const builder: RaftFrameBuilder = new Builder();
-    const arrives = (entries: Entry[]): void => {
-      for (const [topicId, partition, fields, body] of entries) builder.add(topicId, partition, fields, body.length);
-      expect(builder.length).toBe(entries.length);
-      expect(read(builder.type, builder.take(), entries.map(([, , , body]) => body).join(''))).toEqual(entries);
-    };
-    fc.assert(fc.property(fc.array(entry, { maxLength: 40 }), arrives), { seed: 1 });
-  },
-);
+test('consecutive Raft frames are decoded as they were built', () => {
+  const builder = new RaftTableBuilder();
+  const arrives = (entries: Entry[]): void => {
+    for (const [topicId, partition, fields, body] of entries) builder.add(topicId, partition, fields, body.length);
+    expect(builder.length).toBe(entries.length);
+    expect(read(FrameType.RaftTable, builder.take(), entries.map(([, , , body]) => body).join(''))).toEqual(entries);
+  };
+  fc.assert(fc.property(fc.array(entry, { maxLength: 40 }), arrives), { seed: 1 });
+});
 
 test.each<[string, unknown[]]>([
   ['lacks its topics or its rows', [['t']]],
