@@ -10,7 +10,6 @@ import { NO_CLIENT } from '../../concurrency/change-origin.js';
 import { DEFAULT_REPLICAS } from '../../controller/records.js';
 import type { NamedPlace } from '../../controller/moves.js';
 import { addReplicas, type Candidate, reachableReplicas } from '../../controller/placement.js';
-import { supports } from '../../conventions/features.js';
 import { includes } from '../../raft/membership.js';
 import type { Member, NodeId } from '../../raft/types.js';
 import { CONTROLLER_TOPIC, isInternalTopic } from '../../conventions/topic-name.js';
@@ -70,17 +69,10 @@ export class ReplicaGrowth {
     const move = state.moves.requestOf(log);
     if (move?.reason === 'recovery') return { replicas: move.to.length, isAutomatic: true };
     const target = targetOf(state, log);
-    if (target > 0) return { replicas: reachableReplicas(target, nodes), isAutomatic: this.#isSupported };
+    if (target > 0) return { replicas: reachableReplicas(target, nodes), isAutomatic: true };
     const topic = state.topicOf(log.topicId);
     const isByDefault = topic?.partitions[log.partition]?.length === 1 && topic.isUnreplicated !== true;
     return { replicas: isByDefault && nodes >= DEFAULT_REPLICAS ? 2 : 1, isAutomatic: false };
-  }
-
-  get #isSupported(): boolean {
-    const { controller, links } = this.#parts;
-    if (!supports(controller.hold.announced, 'replica-growth')) return false;
-    if (supports(controller.machine.version, 'replica-growth')) return true;
-    return [...links.values()].every((link) => !link.isUp('control') || supports(link.featureLevel, 'replica-growth'));
   }
 
   async #round(): Promise<void> {
@@ -152,13 +144,12 @@ export class ReplicaGrowth {
     return isAutomatic ? replicas - length : 0;
   }
 
-  /** The other nodes that can take a new replica: connected, registered, and at a high enough feature level. */
+  /** The other nodes that can take a new replica: connected and registered. */
   #available({ membership }: Replica): Member[] {
     const { controller, links } = this.#parts;
     return controller.state.nodes.filter(({ id, directory }) => {
       if (membership.configuration.voters.some((voter) => voter.id === id)) return false;
-      const link = links.get(id);
-      return link?.connectedDirectory === directory && supports(link.featureLevel, 'replica-growth');
+      return links.get(id)?.connectedDirectory === directory;
     });
   }
 
