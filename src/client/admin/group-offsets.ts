@@ -1,6 +1,5 @@
 /** The offsets of consumer groups, wherever they are kept: in the cluster's own log, or by a broker (cluster/group-store.ts). */
 import { type GroupOffset, offsetRowOf } from '../../cluster/group-store.js';
-import { supports } from '../../conventions/features.js';
 import { POSITIONS_TOPIC } from '../../conventions/topic-name.js';
 import { NATIVE_PROTOCOL } from '../../controller/position-state.js';
 import { allPages } from '../../rpc/pages.js';
@@ -8,7 +7,7 @@ import { type BrokerGroupsHeader, type BrokerGroupsReplyHeader, FrameType } from
 import type { ClusterClient } from '../cluster-client.js';
 import { CommittedPositions, listNames, listPositions } from '../committed-positions.js';
 import { checkConsumerName } from '../resolved-options.js';
-import { describeCluster, type TopicSummary } from './topics.js';
+import type { TopicSummary } from './topics.js';
 
 /** Identifies a consumer group. Groups of different protocols may have the same name. */
 export interface GroupName {
@@ -22,7 +21,6 @@ const OFFSETS_MAX = 2000;
 /** Lists the groups, sorted by name and then by protocol. */
 export async function listGroups(cluster: ClusterClient): Promise<GroupName[]> {
   const groups = (await listNames(cluster)).map((name) => ({ name, protocol: NATIVE_PROTOCOL as string }));
-  if (!supports((await describeCluster(cluster)).featureLevel, 'broker-groups')) return groups;
   for (let after: string | undefined = ''; after !== undefined; ) {
     const [keys]: BrokerGroupsReplyHeader = await askBroker(cluster, ['list', after]);
     for (const key of keys) groups.push({ name: key.slice(key.indexOf(' ') + 1), protocol: key.split(' ', 1)[0]! });
