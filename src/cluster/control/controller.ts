@@ -252,8 +252,6 @@ export class Controller {
     // A registration is applied alike at every level.
     if (!isLevelCommand(command) && command.type !== 'register-node') this.requireBegun();
     guardInternal(command, this.state, 'node');
-    if (command.type === 'alter-topic' && command.settings['offsets'] === 'dense')
-      this.#checkMayBecomeDense(command.topicId);
     if ('settings' in command && Number(command.settings['maxBatchBytes']) > this.maxBatchBytes)
       throw this.#lacking('large-batches');
     const feature = featureOf(command);
@@ -328,20 +326,6 @@ export class Controller {
         level,
         Array.from(old, ({ id }) => id),
       );
-  }
-
-  /**
-   * Refuses to switch a topic to dense offsets while any node, even one that is down, is too old for them. Such a node
-   * would keep serving its partitions with raw offsets.
-   */
-  #checkMayBecomeDense(topicId: string): void {
-    if (this.state.topicOf(topicId)?.settings['offsets'] === 'dense') return;
-    const old = this.nodesWithout('dense-offsets');
-    if (old.length === 0) return;
-    throw new VarveError(
-      'UNSUPPORTED_VERSION',
-      `dense offsets need feature level ${FEATURES['dense-offsets']} on every node: upgrade and start node ${old.join(', ')} first`,
-    );
   }
 
   /** Refuses to remove a node that is unknown, or that is a voter of the controller's log. */

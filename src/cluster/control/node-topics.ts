@@ -15,7 +15,6 @@ import { isDeepStrictEqual } from 'node:util';
 import type { ControllerState } from '../../controller/controller-state.js';
 import type { Environment, Timer } from '../../system/environment.js';
 import { VarveError } from '../../errors/errors.js';
-import { supports } from '../../conventions/features.js';
 import { inParallel, PARALLEL_FILES } from '../../concurrency/in-parallel.js';
 import { isInternalTopic, shortenedTopic } from '../../conventions/topic-name.js';
 import { resolveLogOptions } from '../../log/resolved-options.js';
@@ -348,13 +347,9 @@ export class NodeTopics {
   #policyOf({ name, topicId }: KnownTopic, partition: number): ReplicaPolicy {
     const { state, commonLevel } = this.#parts;
     const settings = (): KnownTopic['partitionSettings'] | undefined => this.known.get(name)?.partitionSettings;
-    // Dense offsets need support on all nodes. The controller checks that, but not for a topic from the node's
-    // configuration.
-    const isAgreed = (): boolean =>
-      state.topicOf(topicId)?.settings['offsets'] === 'dense' || supports(commonLevel(), 'dense-offsets');
     const place = { topicId, partition };
     return {
-      hidesControlBatches: () => settings()?.offsets === 'dense' && isAgreed(),
+      hidesControlBatches: () => settings()?.offsets === 'dense',
       commonLevel,
       minInSyncReplicas: () => settings()?.minInSyncReplicas ?? 1,
       recoveringReplicas: () => state.moves.recoveringReplicasOf(place),
