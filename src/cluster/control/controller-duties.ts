@@ -219,13 +219,12 @@ export class ControllerDuties {
   }
 
   #protections(): ControllerCommand[] {
-    const { state, commonLevel } = this.#parts.controller;
+    const { state } = this.#parts.controller;
     const commands: ControllerCommand[] = [];
     for (const topicId of this.#machines) {
       const topic = state.topicOf(topicId);
       if (topic?.holdsMachine || state.isDeleted(topicId)) this.#machines.delete(topicId);
-      else if (topic !== undefined && supports(commonLevel, 'state-machines'))
-        commands.push({ type: 'protect-machine', topicId });
+      else if (topic !== undefined) commands.push({ type: 'protect-machine', topicId });
     }
     return commands;
   }
