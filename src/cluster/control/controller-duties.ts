@@ -19,7 +19,7 @@ import type { Member, NodeId } from '../../raft/types.js';
 import type { ConfiguredTopic, ConfiguredTopics } from './configured-topics.js';
 import type { Controller } from './controller.js';
 import type { NodeAddresses } from './node-addresses.js';
-import { adoptionOf, hasSettings, usableSettings } from './topic-adoption.js';
+import { adoptionOf, hasSettings, settingsOf } from './topic-adoption.js';
 import { isInternalTopic } from '../../conventions/topic-name.js';
 import type { ResolvedNodeOptions } from '../node-options.js';
 import type { PeerLink } from '../wire/peer-link.js';
@@ -51,7 +51,7 @@ export class ControllerDuties {
   #isCurrent = false;
   #timer: Timer | undefined;
   /**
-   * The configured topics whose settings have already reached the controller's state. They are not resubmitted, since a node that started
+   * Ids of the configured topics whose settings have already reached the controller's state. They are not resubmitted, since a node that started
    * later may have newer settings.
    */
   readonly #told = new Set<string>();
@@ -113,7 +113,7 @@ export class ControllerDuties {
         if (this.#led.size > 0) await this.#parts.controller.query(() => undefined);
         for (const command of this.#missing()) {
           await this.#parts.controller.submit(command, NO_CLIENT);
-          if (command.type === 'adopt-topic') this.#told.add(toldKey(command));
+          if (command.type === 'adopt-topic') this.#told.add(command.topicId);
         }
         // The addresses are advertised last, because that command is refused until all nodes support feature level 4.
         const advertise = this.#parts.addresses.advertiseCommand();
@@ -193,25 +193,21 @@ export class ControllerDuties {
   }
 
   #adoptions(initialVoters: readonly Member[]): ControllerCommand[] {
-    const { state, commonLevel } = this.#parts.controller;
+    const { state } = this.#parts.controller;
     const founders = initialVoters.map(({ id, directory }): [number, string] => [id, directory]);
     const commands: ControllerCommand[] = [];
     for (const configured of this.#unsettled) {
       const { name, topicId, partitions } = configured;
-      const usable = usableSettings(configured, state, commonLevel);
-      const { settings } = usable;
-      const key = toldKey({ topicId, settings });
-      if (hasSettings(configured, usable, state)) this.#told.add(key);
-      switch (adoptionOf(configured, usable, state, this.#told.has(key))) {
+      if (hasSettings(configured, state)) this.#told.add(topicId);
+      switch (adoptionOf(configured, state, this.#told.has(topicId))) {
         case 'due':
-          commands.push({ type: 'adopt-topic', name, topicId, partitions, founders, settings });
+          commands.push({ type: 'adopt-topic', name, topicId, partitions, founders, settings: settingsOf(configured) });
           break;
         case 'deleted':
         case 'done':
           this.#unsettled.delete(configured);
           break;
         case 'name-taken':
-        case 'awaits-level':
           break;
       }
     }
@@ -262,10 +258,6 @@ export class ControllerDuties {
     const rows = replicas.map(({ id, directory }) => [id, directory] as const);
     return { type: 'place-replicas', topicId, partition, term, offset, replicas: rows };
   }
-}
-
-function toldKey({ topicId, settings }: { readonly topicId: string; readonly settings: object }): string {
-  return `${topicId} ${JSON.stringify(settings)}`;
 }
 
 function memberOf([id, directory]: StoredMember): Member {
