@@ -4,7 +4,6 @@ import { retry } from '../../concurrency/retry.js';
 import { responseOf } from '../../cluster/machine/call-replies.js';
 import { SHARD_TOPIC, shardCounts } from '../../controller/internal-topics.js';
 import { VarveError } from '../../errors/errors.js';
-import { FEATURES, supports } from '../../conventions/features.js';
 import { FrameType } from '../../rpc/protocol.js';
 import type { ClusterClient } from '../cluster-client.js';
 import { describeCluster, listTopics } from './topics.js';
@@ -97,11 +96,6 @@ export async function queueShards(cluster: ClusterClient, shards?: number): Prom
   const [topic] = await listTopics(cluster, [SHARD_TOPIC]);
   if (topic === undefined) throw new VarveError('UNKNOWN_QUEUE', NO_QUEUES);
   if (shards === undefined) return shardCounts(topic.properties).at(-1)!;
-  const { featureLevel } = await describeCluster(cluster);
-  if (!supports(featureLevel, 'added-shards')) {
-    const message = `adding shards needs feature level ${FEATURES['added-shards']}, and the cluster is at ${featureLevel}: finish the upgrade`;
-    throw new VarveError('UNSUPPORTED_VERSION', message);
-  }
   await cluster.requestAny('the controller', FrameType.Command, [
     { type: 'add-shards', topicId: topic.topicId, shards },
   ]);
