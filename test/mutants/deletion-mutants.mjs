@@ -59,7 +59,7 @@ export const deletionMutants = [
     name: 'uncompared-clock-trusted',
     says: 'a node that has heard no peer takes its own clock for the time of the majority',
     file: 'src/cluster/clock/cluster-clock.ts',
-    changes: [["? 'alone' : 'uncompared';", "? 'alone' : 'majority';"]],
+    changes: [["'disputed';\n    return 'uncompared';", "'disputed';\n    return 'majority';"]],
     killer: cluster,
   },
   {

@@ -14,7 +14,6 @@
  * Two wrong clocks can make the time jump, because after a restart a clock that is ahead looks the same as downtime.
  */
 import type { Environment, Timer } from '../../system/environment.js';
-import { supports } from '../../conventions/features.js';
 import { majority } from '../../raft/quorum.js';
 import type { NodeId } from '../../raft/types.js';
 import type { Connection } from '../../rpc/connection.js';
@@ -33,7 +32,7 @@ const ANSWER_TIMEOUT_MS = 5000;
 /** How long state machines wait for a peer's clock. Only those with one replica can lead without a peer. */
 const FIRST_ANSWER_MS = 10_000;
 
-export type ClockPeer = Pick<PeerLink, 'id' | 'featureLevel' | 'isUp' | 'ask'>;
+export type ClockPeer = Pick<PeerLink, 'id' | 'isUp' | 'ask'>;
 
 /** The sender's own wall clock, and the cluster's agreed time if the sender knows it. */
 type ClockReplyHeader = [wall: number, agreed: number | null];
@@ -109,8 +108,7 @@ export class ClusterClock {
    */
   ask(peer: ClockPeer): void {
     if (this.#machine.testClock !== undefined) return;
-    if (isTooOld(peer)) this.#endWait();
-    if (isTooOld(peer) || !peer.isUp('control')) return;
+    if (!peer.isUp('control')) return;
     const askedAt = this.#machine.monotonic();
     peer.ask(FrameType.Clock, [], ANSWER_TIMEOUT_MS).then(
       (header) => {
@@ -157,7 +155,7 @@ export class ClusterClock {
     if (this.#peers === undefined) return 'uncompared';
     if (this.#peers.size === 0) return 'alone';
     if (this.#isConfirmed) return this.#isUndisputed ? 'majority' : 'disputed';
-    return [...this.#peers.values()].some(isTooOld) ? 'alone' : 'uncompared';
+    return 'uncompared';
   }
 
   #endWait(): void {
@@ -245,9 +243,4 @@ export class ClusterClock {
 /** How far a time is after an interval, or before it if negative. The interval reaches at least to `low`. */
 function beyond(time: number, low: number, high: number): number {
   return time - Math.max(low, Math.min(time, high));
-}
-
-/** Whether a connected peer runs a release that does not tell its time. */
-function isTooOld(peer: ClockPeer): boolean {
-  return peer.isUp('control') && !supports(peer.featureLevel, 'cluster-clock');
 }

@@ -154,7 +154,7 @@ test.each([
     monotonic += delayMs;
     return reply;
   };
-  const peer = (id: number) => [id, { id, featureLevel: 7, isUp: () => id === 2, ask }];
+  const peer = (id: number) => [id, { id, isUp: () => id === 2, ask }];
   clock.start(new Map([peer(2), peer(3)]));
   await new Promise(setImmediate);
   expect(clock.environment.now()).toBeLessThanOrEqual(trueTime());
@@ -178,7 +178,7 @@ test('a node asks one of its 23 peers a second, and all of them once one has jum
       asked++;
       return [HOUR + monotonic + aheadMs(id), null];
     };
-    return [id, { id, featureLevel: 9, isUp: () => true, ask }];
+    return [id, { id, isUp: () => true, ask }];
   });
   const askedIn = async (seconds: number) => {
     asked = 0;
