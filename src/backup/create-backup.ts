@@ -7,13 +7,10 @@
  * the one before.
  */
 import { ClusterClient } from '../client/cluster-client.js';
-import type { NodeLink } from '../client/node-link.js';
 import type { ClientOptions } from '../client/options.js';
 import { resolveClientOptions } from '../client/resolved-options.js';
 import { responseOf } from '../cluster/machine/call-replies.js';
 import { type Cut, CUT_CHANNEL } from '../cluster/session/backup-cut.js';
-import { supports } from '../conventions/features.js';
-import { CONTROLLER_TOPIC } from '../conventions/topic-name.js';
 import { VarveError } from '../errors/errors.js';
 import { inParallel } from '../concurrency/in-parallel.js';
 import { isStoreUrl, openObjectStore } from '../objects/store-url.js';
@@ -40,12 +37,8 @@ export interface BackupOptions extends ClientOptions {
   readonly signal?: AbortSignal;
 }
 
-const LATE_STEPS: ReadonlyMap<string, number> = new Map([
-  ['__transaction_state', 3],
-  [CONTROLLER_TOPIC, 4],
-]);
-const PROBE_TIMEOUT_MS = 2000;
-const PARALLEL_BOUNDS = 64;
+type ListedSource = Source & { readonly isCompacted: boolean };
+
 const PARALLEL_COPIES = 4;
 const MAX_PASSES = 10;
 
@@ -59,9 +52,8 @@ export async function createBackup(options: BackupOptions): Promise<BackupManife
   try {
     signal?.throwIfAborted();
     const startedAt = new Date().toISOString();
-    const { clusterId, nodes } = await cluster.fetchMetadata();
-    const isConsistent = (await Promise.all(nodes.map(({ id }) => supportsCuts(cluster, id)))).every(Boolean);
-    const clusterIdentity = isConsistent ? await identityOf(cluster) : '';
+    const { clusterId } = await cluster.fetchMetadata();
+    const clusterIdentity = await identityOf(cluster);
     const sources = await listSources(cluster);
     const unknown = topics?.find((name) => !sources.some(({ topic }) => topic === name));
     if (unknown !== undefined)
@@ -72,7 +64,7 @@ export async function createBackup(options: BackupOptions): Promise<BackupManife
       : storeTarget(store, clusterId, compacted, signal));
     let copies: LogCopy[];
     try {
-      copies = await (isConsistent ? copyCut : copyInOrder)(cluster, target, options);
+      copies = await copyCut(cluster, target, options);
       signal?.throwIfAborted();
     } catch (error) {
       await target.abandon?.();
@@ -89,7 +81,7 @@ export async function createBackup(options: BackupOptions): Promise<BackupManife
       ...(clusterIdentity !== '' && { clusterIdentity }),
       startedAt,
       finishedAt: new Date().toISOString(),
-      isConsistent,
+      isConsistent: true,
       logs,
       ...(topics !== undefined && { topics }),
       ...(unreadable.length > 0 && { unreadable }),
@@ -146,79 +138,22 @@ async function copyCut(cluster: ClusterClient, target: BackupTarget, options: Ba
   }
 }
 
-/**
- * Copies a cluster whose nodes are too old to take a cut. The partitions end at different moments, so they are copied in the order
- * that does the least harm:
- *
- *   1. Internal topics, so that no committed offset points beyond the end of its partition.
- *   2. The other topics. All their end offsets are taken before the first is copied.
- *   3. Kafka's transaction coordinators, so that they know every producer epoch in the copied batches, and can abort what is left open.
- *   4. The controller's log, so that it has allocated every producer id in the copied batches. A restored cluster that gave one
- *      out again would drop the new producer's records as duplicates.
- */
-async function copyInOrder(cluster: ClusterClient, target: BackupTarget, options: BackupOptions): Promise<LogCopy[]> {
-  const { signal, onProgress } = options;
-  const sources = (await listSources(cluster)).filter(({ topic }) => isChosen(topic, options));
-  const copies: LogCopy[] = [];
-  const step = ({ topic }: Source): number => LATE_STEPS.get(topic) ?? (topic.startsWith('__') ? 1 : 2);
-  for (const number of [1, 2, 3, 4]) {
-    const firstBounds = new Map<LogCopy, Bounds>();
-    const ofStep = sources.filter((source) => step(source) === number);
-    await inParallel(ofStep, PARALLEL_BOUNDS, async (source) => {
-      const copy = new LogCopy(cluster, source, target);
-      await unlessDeleted(cluster, copy, async () => firstBounds.set(copy, await copy.currentBounds()));
-    });
-    await inParallel(firstBounds, PARALLEL_COPIES, ([copy, first]) =>
-      unlessDeleted(cluster, copy, async () => {
-        // Nodes without support for consistent cuts do not say which logs belong to state machines.
-        for (let pass = 1, bounds = first; !(await copy.extend({ ...bounds, isMachine: true }, signal)); pass++) {
-          const name = `${copy.source.topic}-${copy.source.partition}`;
-          if (pass === MAX_PASSES) throw new VarveError('TIMEOUT', `${name} changes faster than it can be copied`);
-          bounds = await copy.currentBounds();
-        }
-        copy.isOvertaken = copy.log.start > first.start;
-        copies.push(copy);
-        onProgress?.(copy.log);
-      }),
-    );
-  }
-  return copies;
-}
-
-/**
- * Whether a node supports consistent cuts; also true if it is unreachable. A very old node closes the connection on an unknown request,
- * which would be retried until the timeout.
- */
-async function supportsCuts(cluster: ClusterClient, node: number): Promise<boolean> {
-  let link: NodeLink | undefined;
-  try {
-    await cluster.lookFor(node);
-    link = cluster.link(node);
-    await link.request(FrameType.LogBounds, [CONTROLLER_TOPIC, 0, ''], PROBE_TIMEOUT_MS);
-  } catch (error) {
-    const { cause } = error as Error;
-    if (cause instanceof VarveError && cause.code === 'PROTOCOL_ERROR') {
-      const message = `node ${node} is too old to be backed up: upgrade it first`;
-      throw new VarveError('UNSUPPORTED_VERSION', message, { cause });
-    }
-  }
-  return link?.peer.id !== node || supports(link.featureLevel, 'consistent-backups');
-}
-
-/** The cluster's identity; empty below feature level 7. A node of an earlier release refuses the question. */
-function identityOf(cluster: ClusterClient): Promise<string> {
-  return cluster.requestAny("the cluster's identity", FrameType.ChannelCall, [CUT_CHANNEL, 0, ['identity']]).then(
-    (reply) => responseOf(reply) as string,
-    (error: VarveError) => (error.code === 'INVALID_ARGUMENT' ? '' : Promise.reject(error)),
-  );
+/** The cluster's identity. It is empty only if a node of the previous release answers for a cluster that is held below level 7. */
+async function identityOf(cluster: ClusterClient): Promise<string> {
+  const reply = await cluster.requestAny("the cluster's identity", FrameType.ChannelCall, [
+    CUT_CHANNEL,
+    0,
+    ['identity'],
+  ]);
+  return responseOf(reply) as string;
 }
 
 function isChosen(topic: string, { topics }: BackupOptions): boolean {
   return topics === undefined || topics.includes(topic) || isEssential(topic);
 }
 
-async function listSources(cluster: ClusterClient): Promise<Source[]> {
-  const sources: Source[] = [];
+async function listSources(cluster: ClusterClient): Promise<ListedSource[]> {
+  const sources: ListedSource[] = [];
   for (;;) {
     const { header } = await cluster.requestAny('the list of logs', FrameType.ListLogs, [sources.at(-1)?.topic ?? '']);
     const [topics] = header as ListLogsReplyHeader;

@@ -11,10 +11,7 @@ import type { BackupTarget, LogSink } from './backup-target.js';
 import { type BackupLog, isEssential } from './manifest.js';
 import { patiently } from './stored-backups.js';
 
-export interface Source extends Pick<BackupLog, 'topic' | 'topicId' | 'partition'> {
-  /** Whether the topic is compacted. Needed only for older nodes, which do not report whether a batch was compacted. */
-  readonly isCompacted?: boolean;
-}
+export type Source = Pick<BackupLog, 'topic' | 'topicId' | 'partition'>;
 
 export interface Bounds extends Pick<BackupLog, 'start' | 'end' | 'hiddenBelow'> {
   /** Whether the log is a state machine's. Its start depends on a snapshot in the log, so it cannot advance unless the end does. */
@@ -67,7 +64,7 @@ export class LogCopy {
     return { topic, topicId, partition, start, end, hiddenBelow, ...this.#sink.summary };
   }
 
-  async currentBounds(): Promise<Bounds> {
+  async #currentBounds(): Promise<Bounds> {
     const [start, end, hiddenBelow] = (await this.#ask(FrameType.LogBounds)).header as LogBoundsReplyHeader;
     return { start, end, hiddenBelow, isMachine: false };
   }
@@ -102,7 +99,7 @@ export class LogCopy {
       } catch (error) {
         if ((error as VarveError).code !== 'OFFSET_OUT_OF_RANGE' || restarts === MAX_RESTARTS) throw error;
       }
-      const current = await this.currentBounds();
+      const current = await this.#currentBounds();
       if (bounds.isMachine || current.start <= this.#copied!.end) {
         await this.remove();
         return false;
@@ -128,7 +125,7 @@ export class LogCopy {
   }
 
   async #copyBatches(copied: Copied, end: number, signal: AbortSignal | undefined): Promise<boolean> {
-    const { topic, partition, isCompacted } = this.source;
+    const { topic, partition } = this.source;
     let isFaithful = true;
     while (copied.end < end) {
       signal?.throwIfAborted();
@@ -137,7 +134,6 @@ export class LogCopy {
       const { header, body } = await read.catch((error: VarveError) => this.#failRead(error));
       const [highWatermark, isOriginal] = header as LogPieceHeader;
       // Compaction may have replaced a record with one after `end`, so the copy is valid only if it reaches the high watermark.
-      if (isOriginal === undefined && isCompacted) end = highWatermark;
       if (isOriginal === false && highWatermark > end) isFaithful = false;
       const corruption = body.length === 0 ? { offset, fault: 'it is missing' } : findCorruption([body], offset);
       if (corruption !== undefined) {

@@ -8,7 +8,6 @@ import { ClusterClient } from '../../src/client/cluster-client.js';
 import { BatchBuilder, createBackup, restoreBackup, VarveError, verifyBackup } from '../../src/main.js';
 import { openQueues, type QueueEngine, queueMachines } from '../../src/queue/main.js';
 import { FrameType } from '../../src/rpc/protocol.js';
-import { FakeCluster } from '../client/fake-cluster.js';
 import { type Overrides, type TestCluster, until, untilVoters, withNewNode } from '../cluster/harness.js';
 import { onLeader } from '../cluster/partition/partitions.js';
 import { Ledger } from '../machine/ledger.js';
@@ -515,17 +514,4 @@ test('a restore into a running cluster needs admin and produce', async () => {
     expect(cluster.node(1).partition('copy', 0).lastStableOffset).toBe(0);
   }
   expect(await restoreAs('all')).toMatchObject([{ partitions: [{ start: 5, end: 5 }] }]);
-});
-
-test('a backup fails at once, naming the node that does not support its requests', async () => {
-  const old = await FakeCluster.open();
-  onTestFinished(() => old.close());
-  old.intercept = ({ type, connection }) => {
-    if (type !== FrameType.Metadata)
-      connection.close(new VarveError('PROTOCOL_ERROR', `a client sent a frame of type ${type}`));
-    return type !== FrameType.Metadata;
-  };
-  await expect(createBackup({ brokers: old.brokers, directory: temporaryDirectory() })).rejects.toThrow(
-    /node 1 is too old/,
-  );
 });
