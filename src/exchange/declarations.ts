@@ -1,7 +1,6 @@
 /** AMQP's exchange and queue methods: declare, delete, bind, unbind and purge. Checks run in RabbitMQ's order. */
 import { UNGUARDED } from '../queue/contract/connections.js';
 import type { Origin } from '../concurrency/change-origin.js';
-import { FEATURES, supports } from '../conventions/features.js';
 import { addDeclarer, declarerFor, withDeclarer } from '../queue/declarers.js';
 import type { Queue, QueueSettings } from '../queue/main.js';
 import { requireRights } from '../queue/contract/rights.js';
@@ -102,8 +101,6 @@ function checkNewExchange(host: VirtualHost, definition: ExchangeDefinition): vo
     throw new AmqpError('PRECONDITION_FAILED', "Invalid argument, 'x-delayed-type' must be an existing exchange type");
   }
   const matcher = matcherTypeOf(definition);
-  if (matcher === 'x-consistent-hash' || matcher === 'x-modulus-hash')
-    checkUpgraded(host, `exchange type '${matcher}'`);
   if (matcher === 'x-consistent-hash') checkHashArguments(args);
   const alternate = args.get('alternate-exchange');
   if (alternate === undefined) return;
@@ -117,15 +114,6 @@ function checkNewExchange(host: VirtualHost, definition: ExchangeDefinition): vo
   }
   host.authorize('read', 'exchange', name);
   host.authorize('write', 'exchange', alternate.text);
-}
-
-/** Refuses a feature that older nodes could not route. */
-function checkUpgraded({ router }: VirtualHost, what: string): void {
-  if (supports(router.node.cluster.view.featureLevel, 'extended-routing')) return;
-  throw new AmqpError(
-    'PRECONDITION_FAILED',
-    `${what} needs feature level ${FEATURES['extended-routing']}: upgrade all nodes`,
-  );
 }
 
 /** Deletes an exchange. As in RabbitMQ, deleting a missing one succeeds. */
@@ -211,7 +199,6 @@ export async function declareQueue(host: VirtualHost, request: QueueRequest): Pr
     host.authorize('read', 'queue', name);
     host.authorize('write', 'exchange', deadLetterExchange);
   }
-  if (type === 'stream') checkUpgraded(host, 'a stream');
   const declared = await (type === 'stream'
     ? host.streams.declare(qualify(host.name, name), settings, request.arguments, host)
     : host.engine.declare(qualify(host.name, name), withTopicRight(host, settings, request.arguments), owner));
