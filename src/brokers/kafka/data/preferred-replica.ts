@@ -1,11 +1,10 @@
 /** KIP-392: a leader sends a consumer that names its rack to a follower in that rack. */
-import { supports } from '../../../conventions/features.js';
 import type { Node, Partition } from '../../../main.js';
 
 /** The ids of the nodes to which a consumer in this rack may be sent. */
 export function nodesInRack(node: Node, rack: string, listener: string): number[] {
   const { view } = node.cluster;
-  if (rack === '' || rack === node.options.rack || !supports(view.featureLevel, 'follower-fetches')) return [];
+  if (rack === '' || rack === node.options.rack) return [];
   return view.nodes
     .filter((each) => each.rack === rack && each.isUp && listener in each.advertised && each.id !== view.nodeId)
     .map(({ id }) => id);
