@@ -25,7 +25,6 @@ import type { RunningMachine } from '../../machine/running-machine.js';
 import { includes } from '../../raft/membership.js';
 import { majority } from '../../raft/quorum.js';
 import type { Member, NodeId } from '../../raft/types.js';
-import { MAX_LEVEL_4_BATCH_BYTES, MAX_STORED_BATCH_BYTES } from '../../record/limits.js';
 import type { Connection } from '../../rpc/connection.js';
 import { type Frame, unpackHeader } from '../../rpc/frame.js';
 import { type CommandReplyHeader, type ControllerIndexReplyHeader, FrameType } from '../../rpc/protocol.js';
@@ -145,11 +144,6 @@ export class Controller {
     return Math.max(this.state.begunLevel, announced);
   }
 
-  /** The highest `maxBatchBytes` that a topic can have. */
-  get maxBatchBytes(): number {
-    return supports(this.commonLevel, 'large-batches') ? MAX_STORED_BATCH_BYTES : MAX_LEVEL_4_BATCH_BYTES;
-  }
-
   /**
    * Puts a command into the log, by way of its leader.
    * @param origin the client that has asked for it
@@ -252,8 +246,6 @@ export class Controller {
     // A registration is applied alike at every level.
     if (!isLevelCommand(command) && command.type !== 'register-node') this.requireBegun();
     guardInternal(command, this.state, 'node');
-    if ('settings' in command && Number(command.settings['maxBatchBytes']) > this.maxBatchBytes)
-      throw this.#lacking('large-batches');
     const feature = featureOf(command);
     const isNeededOnAll = NEEDED_ON_ALL_NODES.includes(feature) || FEATURES[feature] >= ALWAYS_NEEDED_FROM;
     if (isNeededOnAll && !supports(this.commonLevel, feature)) throw this.#lacking(feature);

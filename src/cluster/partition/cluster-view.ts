@@ -1,5 +1,6 @@
 /** The cluster's metadata as one node knows it: what a broker needs to answer a metadata request. */
 
+import { MAX_STORED_BATCH_BYTES } from '../../record/limits.js';
 import { isManual } from '../../controller/moves.js';
 import { DEFAULT_LOG_OPTIONS } from '../../log/resolved-options.js';
 import type { ControlPlane } from '../control/control-plane.js';
@@ -74,9 +75,9 @@ export interface ClusterView {
   readonly quorum: QuorumView;
   /** False until this node has caught up once after its start. Until then, a topic that is missing may exist. */
   readonly isCurrent: boolean;
-  /** The feature level in effect: docs/internals/controller.md. It only rises, and `watch` calls back when it reaches 5 or 6. */
+  /** The feature level in effect: docs/internals/controller.md. It only rises, and `watch` calls back when it does. */
   readonly featureLevel: number;
-  /** The highest `maxBatchBytes` that a topic can be given: 20 MiB, or 4 MiB while a node is below feature level 5. */
+  /** The highest `maxBatchBytes` that a topic can be given: 20 MiB. */
   readonly maxBatchBytes: number;
   /** The cluster's nodes, ordered by id. */
   readonly nodes: readonly NodeView[];
@@ -125,7 +126,7 @@ export class LiveClusterView implements ClusterView {
   }
 
   get maxBatchBytes(): number {
-    return this.#plane.controller.maxBatchBytes;
+    return MAX_STORED_BATCH_BYTES;
   }
 
   get featureLevel(): number {

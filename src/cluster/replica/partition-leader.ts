@@ -7,13 +7,11 @@
 import { invariant, VarveError } from '../../errors/errors.js';
 import { supports } from '../../conventions/features.js';
 import type { AppendedRange, OwnLog } from '../../log/log.js';
-import { checkSizes } from '../../log/partition/batch-run.js';
 import { isJoint, sameMembers } from '../../raft/membership.js';
 import type { ProposedMembership } from '../../raft/membership-change.js';
 import { majority } from '../../raft/quorum.js';
 import type { Raft } from '../../raft/raft.js';
 import type { Membership, NodeId, Ready } from '../../raft/types.js';
-import { MAX_LEVEL_4_BATCH_BYTES } from '../../record/limits.js';
 import { refuseSeveralFrames } from '../../record/several-frames.js';
 import type { TransactionMarker } from '../../record/transaction-marker.js';
 import type { RemoteLog } from '../../tier/remote-log.js';
@@ -149,9 +147,6 @@ export class PartitionLeader {
     this.#refuseWhileCopying();
     this.#refuseWhileRestoring();
     this.#refuseIfFollowersAreFull();
-    // Enforce the level 4 batch size limit, since this node's configuration may raise it before its peers are upgraded.
-    if (end - start > MAX_LEVEL_4_BATCH_BYTES && !supports(this.#replica.policy.commonLevel(), 'large-batches'))
-      checkSizes(body, start, end, MAX_LEVEL_4_BATCH_BYTES);
     if (!supports(this.#replica.policy.commonLevel(), 'multi-frame-batches'))
       refuseSeveralFrames(body, start, end, this.#replica.name);
     try {
