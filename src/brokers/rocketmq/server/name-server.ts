@@ -11,7 +11,6 @@ import { type Address, type NodeView, VarveError } from '../../../main.js';
 import { quote, RemotingError, Status } from '../protocol/codes.js';
 import { type Content, jsonBody } from '../protocol/command.js';
 import { CLUSTER_NAME } from '../protocol/message.js';
-import { isUpgraded } from '../storage/groups.js';
 import type { Broker, Handler } from './broker.js';
 import type { Client } from './client.js';
 
@@ -40,8 +39,7 @@ export interface RoutedBroker {
 }
 
 /**
- * The brokers of a route: this node, and then the other live nodes, at the addresses of the client's listener. Before
- * feature level 5, a consumer can join its group through only one node.
+ * The brokers of a route: this node, and then the other live nodes, at the addresses of the client's listener.
  */
 export function routedBrokers({ node, address: first, settings }: Broker, { transport }: Client): RoutedBroker[] {
   const { nodes, nodeId } = node.cluster.view;
@@ -51,13 +49,11 @@ export function routedBrokers({ node, address: first, settings }: Broker, { tran
   const address = isNamed ? nodes.find(({ id }) => id === nodeId)!.advertised[listener]! : first;
   const serves = ({ isUp, advertised }: NodeView): boolean => isUp && listener in advertised;
   const others = [...nodes.filter(({ id }) => id > nodeId), ...nodes.filter(({ id }) => id < nodeId)];
-  const standbys = (isUpgraded(node) && !settings.singleBrokerRoutes ? others.filter(serves) : []).map(
-    ({ id, advertised }, i) => ({
-      name: `${BROKER_NAME}-standby-${i + 1}`,
-      nodeId: id,
-      address: advertised[listener]!,
-    }),
-  );
+  const standbys = (settings.singleBrokerRoutes ? [] : others.filter(serves)).map(({ id, advertised }, i) => ({
+    name: `${BROKER_NAME}-standby-${i + 1}`,
+    nodeId: id,
+    address: advertised[listener]!,
+  }));
   return [{ name: BROKER_NAME, nodeId, address }, ...standbys];
 }
 

@@ -16,7 +16,6 @@ import {
   parseProperties,
   SysFlag,
 } from '../protocol/message.js';
-import { isUpgraded } from '../storage/groups.js';
 import { type MessageQueue, storedBytes } from '../storage/message-queue.js';
 import { DLQ_PREFIX, groupOf, isTopicName, RETRY_PREFIX } from '../storage/names.js';
 import { MIN_OVERHEAD_BYTES, overheadBytes } from '../storage/records.js';
@@ -435,9 +434,8 @@ export function takeDelay(properties: Properties, { node, settings }: Broker): n
   const hasRunOut = askedMs === Number(properties.get('TIMER_OUT_MS')) - Number(properties.get('TIMER_ENQUEUE_MS'));
   const relativeMs = hasRunOut ? undefined : askedMs;
   const { now, testClock, isTimeAgreed } = node.environment;
-  // A delivery date is converted to a delay, which would be wrong if this node's clock is. Nodes compare their clocks
-  // from feature level 5 on.
-  if (at !== undefined && relativeMs === undefined && isTimeAgreed?.() === false && isUpgraded(node))
+  // A delivery date is converted to a delay, which would be wrong if this node's clock is.
+  if (at !== undefined && relativeMs === undefined && isTimeAgreed?.() === false)
     throw new RemotingError(Status.ServiceNotAvailable, 'this node has not yet compared its clock with a majority');
   const nowMs = now();
   // A client's clock does not follow a test's `advanceTime`.

@@ -6,7 +6,6 @@ import { NO_CLIENT } from '../../../concurrency/change-origin.js';
 import { type Node, Pacer, type Timer } from '../../../main.js';
 import { type Queue, type QueueEngine, timerQueue } from '../../../queue/main.js';
 import { type StoredTopic, storedTopic } from '../../../topic-access/stored-topic.js';
-import { isUpgraded } from './groups.js';
 import { varveName } from './names.js';
 
 export const ROUTER = 'rocketmq';
@@ -14,15 +13,9 @@ const PREFIX = '@rocketmq:delayed:';
 const SWEEP_MS = { afterChange: 1000, regular: 60_000 };
 
 /** Finds or declares the delay queue of a topic. @param name the topic's name as clients know it */
-export function delayQueue(
-  node: Node,
-  engine: QueueEngine,
-  name: string,
-  { topic, topicId }: StoredTopic,
-): Queue | Promise<Queue> {
-  // Older nodes ignore a delay queue's owning topic, so none is recorded while they run.
-  const metadata = isUpgraded(node) ? { topic, topicId } : undefined;
-  const fits = (queue: Queue): boolean => metadata === undefined || ownerOf(queue)?.topicId === topicId;
+export function delayQueue(engine: QueueEngine, name: string, { topic, topicId }: StoredTopic): Queue | Promise<Queue> {
+  const metadata = { topic, topicId };
+  const fits = (queue: Queue): boolean => ownerOf(queue)?.topicId === topicId;
   const [plain, qualified] = [PREFIX + name, `${PREFIX}${name}@${topicId}`];
   const known = engine.topology.queue(qualified) ?? engine.topology.queue(plain);
   if (known !== undefined && fits(known)) return known;
@@ -44,7 +37,7 @@ export function sweepDelayQueues(node: Node, engine: QueueEngine): () => void {
     return topic === undefined;
   };
   const sweep = async (): Promise<void> => {
-    const suspects = isUpgraded(node) ? await new Pacer(environment).filter(engine.topology.queues(), isOrphan) : [];
+    const suspects = await new Pacer(environment).filter(engine.topology.queues(), isOrphan);
     if (suspects.length === 0) return;
     await cluster.sync();
     await Promise.allSettled(suspects.filter(isOrphan).map((queue) => engine.delete(queue, {}, NO_CLIENT)));

@@ -3,7 +3,6 @@
  * because clients commit without waiting for a response and then unlock, leave or query.
  */
 import { NO_CLIENT, type Origin } from '../../../concurrency/change-origin.js';
-import { FEATURES, supports } from '../../../conventions/features.js';
 import {
   type Channel,
   ensureInternalTopic,
@@ -89,9 +88,7 @@ export class Groups implements GroupStore {
   }
 
   async changeMembers(command: Extract<GroupCommand, { type: 'join' | 'leave' }>): Promise<void> {
-    const nodes = await this.#submit<number[]>(
-      command.type === 'join' && isUpgraded(this.#node) ? { ...command, keepsOthers: true } : command,
-    );
+    const nodes = await this.#submit<number[]>(command.type === 'join' ? { ...command, keepsOthers: true } : command);
     // A client that misses this notification rebalances by itself within 20 s.
     for (const node of nodes) this.#changes.request(node, command.group).catch(ignore);
   }
@@ -101,31 +98,27 @@ export class Groups implements GroupStore {
   }
 
   async settings(group: string): Promise<GroupSettings> {
-    if (!isUpgraded(this.#node)) return DEFAULT_SETTINGS;
     return (await this.#ask<GroupSettings | undefined>({ type: 'settings', group })) ?? DEFAULT_SETTINGS;
   }
 
   /** The groups that have been given settings. */
   async configured(): Promise<Map<string, GroupSettings>> {
-    return new Map(isUpgraded(this.#node) ? await this.#ask<[string, GroupSettings][]>({ type: 'configured' }) : []);
+    return new Map(await this.#ask<[string, GroupSettings][]>({ type: 'configured' }));
   }
 
   /** @param settings null removes the group's settings @throws RemotingError */
   async configure(group: string, settings: GroupSettings | null, origin: Origin): Promise<void> {
-    if (isUpgraded(this.#node)) await this.#change({ type: 'configure', group, settings }, origin);
-    else if (settings !== null) throw notUpgraded();
+    await this.#change({ type: 'configure', group, settings }, origin);
   }
 
-  /** The groups that have an offset in this topic. @throws RemotingError */
+  /** The groups that have an offset in this topic. */
   readers({ topicId }: TopicView): Promise<string[]> {
-    if (!isUpgraded(this.#node)) throw notUpgraded();
     return this.#ask({ type: 'readers', topicId });
   }
 
   /** @returns the indexes of the partitions that the client holds */
   lock(group: string, client: string, partitions: readonly Partition[]): Promise<number[]> {
-    const ticks = isUpgraded(this.#node);
-    return this.#submit({ type: 'lock', group, client, queues: partitions.map(refOf), ticks });
+    return this.#submit({ type: 'lock', group, client, queues: partitions.map(refOf), ticks: true });
   }
 
   unlock(group: string, client: string, partitions: readonly Partition[]): Promise<unknown> {
@@ -265,18 +258,6 @@ export class Groups implements GroupStore {
     await this.#lastCommand;
     return this.#handle.ask(question) as Promise<Answer>;
   }
-}
-
-/** Whether every node supports feature level 5. */
-export function isUpgraded({ cluster }: Node): boolean {
-  return supports(cluster.view.featureLevel, 'rocketmq-group-settings');
-}
-
-function notUpgraded(): RemotingError {
-  return new RemotingError(
-    Status.NotSupported,
-    `this needs feature level ${FEATURES['rocketmq-group-settings']}: upgrade every node`,
-  );
 }
 
 function refOf({ topic, topicId, index }: Partition): QueueRef {

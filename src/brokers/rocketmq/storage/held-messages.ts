@@ -59,7 +59,7 @@ export class HeldMessages {
   /** @throws VarveError OVERLOADED during the memory alarm. A retry is part of consuming, so it is accepted up to the memory limit. */
   async delay(held: HeldMessage, delayMs: number): Promise<void> {
     if (!held.topic.startsWith(RETRY_PREFIX) || this.#node.memory.isFull) this.#checkMemory();
-    const queue = delayQueue(this.#node, this.engine, held.topic, held.partition);
+    const queue = delayQueue(this.engine, held.topic, held.partition);
     await this.engine.publish([queue instanceof Promise ? await queue : queue], pack(held, delayMs));
   }
 
