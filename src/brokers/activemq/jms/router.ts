@@ -7,7 +7,6 @@
  * A producer does not pay for its subscribers' selectors beyond a small allowance. A subscription whose selector would cost more gets
  * the message *unfiltered*, and its consumer drops what the selector rejects.
  */
-import { supports } from '../../../conventions/features.js';
 import { invariant, type MemoryAccount, type Node, Pacer } from '../../../main.js';
 import { onBehalfOf, storablePrincipal } from '../../../queue/declarers.js';
 import {
@@ -270,9 +269,6 @@ export class Router {
 
   /** @returns undefined if the consumer must evaluate the selector */
   #selects(subscription: Subscription, message: JmsMessage, allowance: { steps: number }): boolean | undefined {
-    // Below this feature level, always evaluate here: older nodes would deliver an unfiltered message.
-    if (!supports(this.#node.cluster.view.featureLevel, 'shard-version-2'))
-      return this.#filterOf(subscription, allowance)(message);
     const isKept =
       subscription.filter !== undefined ||
       this.#selectorBytes + subscription.bytes <= Math.min(MAX_SELECTOR_BYTES, this.memory.limitBytes / 8);
