@@ -160,7 +160,7 @@ export class SharedPartition {
   /**
    * Acquires records for a caller that reads the log itself, without waiting for new ones.
    * @param reader reads from `offer.from` on, and adds what it finds
-   * @throws VarveError OVERLOADED if the state is full; UNSUPPORTED_VERSION below feature level 5; the errors of a read and of a machine
+   * @throws VarveError OVERLOADED if the state is full; the errors of a read and of a machine
    * session
    */
   acquire<Read>(

@@ -1,6 +1,5 @@
 /** One node's access to the share groups of one protocol, which consume partitions record by record. */
 import { NO_CLIENT, type Origin } from '../concurrency/change-origin.js';
-import { FEATURES, supports } from '../conventions/features.js';
 import {
   ensureInternalTopic,
   type GroupOffset,
@@ -152,11 +151,6 @@ export class Shares {
 
   async #createTopic(): Promise<void> {
     const { cluster } = this.#node;
-    if (!supports(cluster.view.featureLevel, 'share-groups')) await cluster.sync();
-    if (!supports(cluster.view.featureLevel, 'share-groups')) {
-      const needs = `needs feature level ${FEATURES['share-groups']}: finish the upgrade of the cluster`;
-      throw new VarveError('UNSUPPORTED_VERSION', `shared consumption ${needs}`);
-    }
     const topic = { machine: SHARE_MACHINE, partitions: SHARDS };
     this.#creating ??= ensureInternalTopic(cluster, SHARE_TOPIC, topic).finally(() => {
       this.#creating = undefined;

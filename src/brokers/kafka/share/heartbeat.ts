@@ -19,7 +19,7 @@ import type { ShareGroupDescribe, ShareGroupHeartbeat } from '../protocol/apis/s
 import { KafkaError } from '../protocol/errors.js';
 import type { Item, ResponseOf } from '../protocol/schema.js';
 import type { Broker, Handler, RequestContext } from '../server/contract.js';
-import { checkId, requireFeatureLevel } from './share-groups.js';
+import { checkId } from './share-groups.js';
 
 const JOIN_EPOCH = 0;
 const LEAVE_EPOCH = -1;
@@ -35,7 +35,6 @@ export const shareGroupHeartbeat: Handler<typeof ShareGroupHeartbeat> = async (r
   if (epoch < LEAVE_EPOCH) throw new KafkaError('INVALID_REQUEST', `invalid member epoch ${epoch}`);
   if (epoch === JOIN_EPOCH && !names?.length)
     throw new KafkaError('INVALID_REQUEST', 'a member that joins needs a subscription');
-  await requireFeatureLevel(context);
   const { broker, node } = context;
   const leader = await broker.service(groupCoordinator).leaderOf(group);
   const known =

@@ -1,17 +1,14 @@
 /** What the handlers of share groups have in common: the shared state, the group configs, and the view for `varve group`. */
 import { NO_CLIENT, type Origin } from '../../../concurrency/change-origin.js';
-import { FEATURES, supports } from '../../../conventions/features.js';
 import { type ClusterView, type GroupStore, type Node, VarveError } from '../../../main.js';
 import { Shares, type Start } from '../../../share/main.js';
 import { durationMsOf, GROUP_CONFIGS, storedConfigs } from '../configs/broker-configs.js';
 import { CoordinatorTopic, coordinatorsAdded, GROUP_TOPIC } from '../coordinator/coordinator-topic.js';
 import { ORDINARY_LENGTH } from '../coordinator/short-names.js';
-import { catchUp } from '../data/topics.js';
 import type { GroupCommand } from '../groups/machine/commands.js';
 import type { GroupMachine } from '../groups/machine/group-machine.js';
 import { SHARE_PROTOCOL } from '../groups/members.js';
 import { Errors, KafkaError } from '../protocol/errors.js';
-import type { RequestContext } from '../server/contract.js';
 
 /** Each node's share group state. It serves all of the node's listeners, and outlives them. */
 const sharesByNode = new WeakMap<Node, Shares>();
@@ -26,18 +23,6 @@ export function sharesOf(node: Node): Shares {
     shares = created;
   }
   return shares;
-}
-
-/** Requires the feature level of share groups, whose commands older nodes cannot apply. @throws KafkaError UNSUPPORTED_VERSION */
-export async function requireFeatureLevel(context: RequestContext): Promise<void> {
-  const { cluster } = context.node;
-  if (supports(cluster.view.featureLevel, 'share-groups')) return;
-  if (!(await catchUp(context))) throw new KafkaError('COORDINATOR_NOT_AVAILABLE');
-  if (!supports(cluster.view.featureLevel, 'share-groups'))
-    throw new KafkaError(
-      'UNSUPPORTED_VERSION',
-      `share groups need feature level ${FEATURES['share-groups']}: finish the upgrade`,
-    );
 }
 
 /** Limits the length of a group or member id, since ids are repeated in every command. @throws KafkaError INVALID_REQUEST */
@@ -82,8 +67,6 @@ function storeOf(node: Node, shares: Shares): GroupStore {
   const coordinators = new CoordinatorTopic<GroupMachine>(node, GROUP_TOPIC);
   const submit = async (command: GroupCommand & { readonly group: string }, origin: Origin): Promise<void> => {
     const { group } = command;
-    if (!supports(node.cluster.view.featureLevel, 'share-groups'))
-      throw new VarveError('UNSUPPORTED_VERSION', `share groups need feature level ${FEATURES['share-groups']}`);
     if (group.length > ORDINARY_LENGTH)
       throw new VarveError('INVALID_ARGUMENT', `the name of a share group has at most ${ORDINARY_LENGTH} characters`);
     await coordinators.ensure().catch(({ message }: Error) => {
@@ -103,9 +86,7 @@ function storeOf(node: Node, shares: Shares): GroupStore {
     ...store,
     async names() {
       const started = await store.names();
-      // Do not ask coordinators below this feature level: they would list all their groups, not only share groups.
-      const indexes = supports(node.cluster.view.featureLevel, 'share-groups') ? coordinators.indexes : [];
-      const lists = await Promise.all(indexes.map(registered));
+      const lists = await Promise.all(coordinators.indexes.map(registered));
       return [...new Set([...started, ...lists.flat()])];
     },
     async commit(group, offsets, origin: Origin = NO_CLIENT) {

@@ -13,7 +13,7 @@ import type {
 import { errorFieldsOf, KafkaError } from '../protocol/errors.js';
 import type { Item, RequestOf, ResponseOf } from '../protocol/schema.js';
 import type { Handler, RequestContext } from '../server/contract.js';
-import { checkId, requireFeatureLevel, shareConfigOf, sharesOf } from './share-groups.js';
+import { checkId, shareConfigOf, sharesOf } from './share-groups.js';
 
 type Asked = Item<RequestOf<typeof DescribeShareGroupOffsets>['groups']>;
 type Described = Item<ResponseOf<typeof DescribeShareGroupOffsets>['groups']>;
@@ -70,7 +70,6 @@ async function describeGroup({ groupId, topics }: Asked, context: RequestContext
 export const alterShareGroupOffsets: Handler<typeof AlterShareGroupOffsets> = async ({ groupId, topics }, context) => {
   const leader = await leaderForNamed(context, 'read', groupId);
   checkId('group', groupId);
-  await requireFeatureLevel(context);
   await context.broker.service(groupCoordinator).syncTopics();
   check(await store(context, leader, { type: 'share-create', group: groupId }));
   const offsets = new Map<object, GroupOffset>();
