@@ -6,7 +6,6 @@ import { type AccessState, ruleKey } from '../../access/access-state.js';
 import { NO_CLIENT, type Origin } from '../../concurrency/change-origin.js';
 import { type Environment, sleep } from '../../system/environment.js';
 import { VarveError } from '../../errors/errors.js';
-import { FEATURES, supports } from '../../conventions/features.js';
 import { printable } from '../../input/terminal-text.js';
 import { shown } from '../../errors/shown.js';
 import { type AccessChange, ANONYMOUS, checkPatterns, toStoredChanges } from '../../access/access-changes.js';
@@ -129,7 +128,7 @@ export class ClusterAccess {
 
   /**
    * Makes all of the changes, in order, or none. Resolves when they are in effect on every node that this one reaches.
-   * @throws VarveError INVALID_ARGUMENT; UNSUPPORTED_VERSION below the feature level that a change needs; TIMEOUT, after which they may still take effect
+   * @throws VarveError INVALID_ARGUMENT; TIMEOUT, after which they may still take effect
    */
   async change(changes: readonly AccessChange[], { by, origin = NO_CLIENT }: ChangeAccessOptions = {}): Promise<void> {
     await this.store(await toStoredChanges(changes), by?.names, origin);
@@ -163,7 +162,7 @@ export class ClusterAccess {
     await checkPatterns(wanted);
     await this.#catchUp();
     for (const change of wanted) this.#checkAgainstNode(change, wanted);
-    const changes = [...(await this.#fitToLevel(wanted)), ...this.#keepAdmin(wanted, names)];
+    const changes = [...this.#asStored(wanted), ...this.#keepAdmin(wanted, names)];
     if (changes.length === 0) return;
     await cluster.submit({ type: 'change-access', changes }, origin);
     const by = names === undefined ? 'an operator' : printable(names.join(', ') || 'anonymous');
@@ -250,30 +249,14 @@ export class ClusterAccess {
     }
   }
 
-  /**
-   * Adapts ACL changes to the feature level. An earlier release would read a deny rule as an allow rule and ignore a
-   * rule's host, so such rules are refused until every node is upgraded.
-   */
-  async #fitToLevel(changes: readonly StoredChange[]): Promise<StoredChange[]> {
-    const { controller, cluster } = this.#parts;
-    const rules = changes.flatMap((change) => ('rule' in change ? [change.rule] : []));
-    const needsLevel = rules.some(({ isDeny, host, who }) => isDeny || host !== undefined || who.startsWith('Group:'));
-    let hasLevel = supports(controller.state.begunLevel, 'access-conditions');
-    if (!hasLevel && (needsLevel || rules.some(({ isExact }) => isExact))) {
-      const old = controller.nodesWithout('access-conditions');
-      hasLevel = old.length === 0;
-      if (hasLevel) await cluster.submit({ type: 'begin-level-6' });
-      else if (needsLevel) {
-        const needs = `rules that deny, or name a host or a group, need feature level ${FEATURES['access-conditions']} on every node`;
-        throw new VarveError('UNSUPPORTED_VERSION', `${needs}: upgrade and start node ${old.join(', ')} first`);
-      }
-    }
+  /** Leaves out the flags of a rule that are off. */
+  #asStored(changes: readonly StoredChange[]): StoredChange[] {
     return changes.map((change) => {
       if (!('rule' in change)) return change;
       const { isDeny, isExact, ...rule } = change.rule;
       // Adding an existing rule again with `isExact` must not narrow what it matches.
       const known = this.#state.rules.get(ruleKey(change.rule));
-      const staysExact = isExact && hasLevel && (known === undefined || known.isExact);
+      const staysExact = isExact && (known === undefined || known.isExact);
       return { ...change, rule: { ...rule, ...(isDeny && { isDeny }), ...(staysExact && { isExact }) } };
     });
   }
