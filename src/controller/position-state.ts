@@ -72,13 +72,7 @@ const NOBODYS = Object.freeze({ owner: '', sequence: 0, generation: 0, offset: -
 export class PositionState implements StateMachine<PositionsCommand, PositionAnswer[], PositionsSnapshot> {
   /** Committed offsets by group, then by topic and partition. The key includes the topic id, so a recreated topic starts without offsets. */
   readonly #names = new Map<string, Map<string, HeldPosition>>();
-  readonly #allowsParts: () => boolean;
   #bytes = 0;
-
-  /** @param allowsParts whether every node can restore a snapshot in parts, which needs feature level 6 */
-  constructor(allowsParts = (): boolean => false) {
-    this.#allowsParts = allowsParts;
-  }
 
   memoryBytes(): number {
     return this.#bytes;
@@ -160,16 +154,12 @@ export class PositionState implements StateMachine<PositionsCommand, PositionAns
     this.#load(names);
   }
 
-  get snapshotParts(): (() => Iterable<PositionsSnapshot>) | undefined {
-    return this.#allowsParts() ? this.#parts : undefined;
-  }
-
   async restoreParts(parts: AsyncIterable<PositionsSnapshot>): Promise<void> {
     this.restore([]);
     for await (const part of parts) this.#load(part);
   }
 
-  *#parts(): Iterable<PositionsSnapshot> {
+  *snapshotParts(): Iterable<PositionsSnapshot> {
     for (const [name, positions] of this.#names) yield [[name, [...positions]]];
   }
 

@@ -1,5 +1,4 @@
 /** Adds a RocketMQ listener to a node. */
-import { supports } from '../../conventions/features.js';
 import type { Node, NodeOptions } from '../../main.js';
 import { queueMachines } from '../../queue/main.js';
 import { shareMachines } from '../../share/main.js';
@@ -22,7 +21,7 @@ const IDLE_MS = 120_000;
 export const rocketmqMachines: NonNullable<NodeOptions['machines']> = {
   ...queueMachines(),
   ...shareMachines,
-  [GROUP_MACHINE]: ({ node }) => new GroupMachine(() => supports(node.cluster.view.featureLevel, 'bounded-state')),
+  [GROUP_MACHINE]: () => new GroupMachine(),
 };
 
 /** A running RocketMQ listener. */

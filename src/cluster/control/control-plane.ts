@@ -4,7 +4,6 @@ import { isInternal, isReservedTopicName } from '../../controller/internal-topic
 import { PositionState } from '../../controller/position-state.js';
 import type { DiskLocation } from '../../disk/disk-location.js';
 import type { Environment, Timer } from '../../system/environment.js';
-import { supports } from '../../conventions/features.js';
 import type { Log } from '../../log/log.js';
 import type { Store } from '../../store/store.js';
 import { stackOf } from '../../machine/mistakes.js';
@@ -113,9 +112,7 @@ export class ControlPlane {
     this.#leaderships = new Leaderships(parts.self.id, isDeleted);
     this.positionsReplica = positionsReplica;
     const positionsLog = new ReplicaMachineLog(positionsReplica);
-    // `this.controller` may be undefined, since this function is first called before it is created.
-    const allowsParts = (): boolean => supports(this.controller?.machine.version, 'bounded-state');
-    this.positions = new RunningMachine(positionsLog, new PositionState(allowsParts), {}, parts.environment);
+    this.positions = new RunningMachine(positionsLog, new PositionState(), {}, parts.environment);
     const state = new ControllerState((topicId) => {
       this.#known.changed(topicId);
       this.#topics.changed(topicId);

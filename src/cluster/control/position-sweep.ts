@@ -1,7 +1,6 @@
 /** Removes the committed offsets of deleted topics, and the groups left without any. It runs on the offsets log's leader. */
 import type { PositionState } from '../../controller/position-state.js';
 import type { Environment, Timer } from '../../system/environment.js';
-import { supports } from '../../conventions/features.js';
 import type { RunningMachine } from '../../machine/running-machine.js';
 import { Pacer } from '../../concurrency/scheduler.js';
 import type { Controller } from './controller.js';
@@ -15,7 +14,7 @@ export function sweepPositions(
   controller: Controller,
 ): Timer {
   const sweep = async (): Promise<void> => {
-    if (!positions.isLeading || !supports(controller.machine.version, 'bounded-state')) return;
+    if (!positions.isLeading) return;
     const stale = await new Pacer(environment).filter(positions.machine.topicsByName(), ([, topicId]) =>
       controller.state.isDeleted(topicId),
     );

@@ -71,13 +71,13 @@ test('committed offsets and queue numbers belong to a topic id, and are deleted 
   expect([machine().names(), [...machine().queues()]]).toEqual([[], [successor]]);
 });
 
-test('a snapshot has one part per group, once every node supports snapshots in parts', async () => {
-  const [machine, copy] = [new GroupMachine(() => true), new GroupMachine()];
+test('a snapshot has one part per group', async () => {
+  const [machine, copy] = [new GroupMachine(), new GroupMachine()];
   machine.apply({ type: 'number', queue }, {});
   for (const group of ['a', 'b']) machine.apply({ type: 'commit', group, offsets: [[queue, 7]] }, {});
   copy.apply({ type: 'commit', group: 'stale', offsets: [[queue, 1]] }, {});
   const parts = structuredClone([...machine.snapshotParts()]);
   await copy.restoreParts(parts);
-  expect([parts.length, copy.snapshotParts]).toEqual([3, undefined]);
+  expect(parts).toHaveLength(3);
   expect([copy.snapshot(), copy.memoryBytes()]).toEqual([machine.snapshot(), machine.memoryBytes()]);
 });

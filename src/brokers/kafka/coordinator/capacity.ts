@@ -4,8 +4,7 @@
  * command; the state machine applies whatever is in its log. Unusually large additions are refused first and those of
  * existing groups and producers last, so that these survive a flood.
  */
-import { supports } from '../../../conventions/features.js';
-import type { Node, TopicView } from '../../../main.js';
+import type { TopicView } from '../../../main.js';
 import { type ErrorName, KafkaError } from '../protocol/errors.js';
 import { HASHED_LENGTH_MAX } from '../protocol/reader.js';
 import type { Broker } from '../server/contract.js';
@@ -38,11 +37,6 @@ export interface Addition {
 
 const mostReplicas = new WeakMap<TopicView, number>();
 const warnedAt = new WeakMap<Broker, number>();
-
-/** Whether every node knows the commands that expire and retire state. */
-export function hasBoundedState({ cluster }: Node): boolean {
-  return supports(cluster.view.featureLevel, 'bounded-state');
-}
 
 /** By default, new ids in all the coordinators of a node stay below the memory alarm, so they never block other clients. */
 export function coordinatorMaxBytes({ options, node }: Broker): number {

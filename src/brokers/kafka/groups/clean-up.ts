@@ -1,6 +1,5 @@
 /** Expires a coordinator's offsets and empty groups, a few groups at a time. As in Kafka, share groups do not expire. */
 import { Pacer } from '../../../main.js';
-import { hasBoundedState } from '../coordinator/capacity.js';
 import type { Broker } from '../server/contract.js';
 import type { GroupCoordinator } from './group-coordinator.js';
 import type { GroupLeader } from './group-leader.js';
@@ -21,9 +20,9 @@ export async function cleanUp(broker: Broker, coordinator: GroupCoordinator, lea
       bytes += machine.bytesOf(ids.at(-1)!);
     await pacer.pace(Pacer.SLICE_STEPS / 4);
     const deletedTopicIds = await coordinator.resolveTopics(leader, groups);
-    const [now, isUpgraded] = [leader.clock.now(), hasBoundedState(node)];
+    const now = leader.clock.now();
     const isDue = (id: string): boolean => machine.hasExpired(id, retentionMs, now);
     if (deletedTopicIds.length > 0 || groups.some(isDue) || (ids.length === 0 && machine.hasExpiredMarkers(now)))
-      await leader.submit({ type: 'clean-up', retentionMs, deletedTopicIds, ...(isUpgraded && { groups }) });
+      await leader.submit({ type: 'clean-up', retentionMs, deletedTopicIds, groups });
   } while (ids.length > 0);
 }

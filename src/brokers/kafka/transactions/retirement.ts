@@ -3,7 +3,7 @@
  * that were used once qualify: a producer that reuses its id is likely to come back, and the record of an abort must stay.
  */
 import { Pacer, type RunningMachine } from '../../../main.js';
-import { coordinatorMaxBytes, hasBoundedState } from '../coordinator/capacity.js';
+import { coordinatorMaxBytes } from '../coordinator/capacity.js';
 import { coordinatorError } from '../coordinator/coordinator-topic.js';
 import { ORDINARY_LENGTH } from '../coordinator/short-names.js';
 import type { Broker } from '../server/contract.js';
@@ -39,7 +39,6 @@ const lastSearches = new WeakMap<
 export async function makeRoom(broker: Broker, running: RunningMachine<TransactionMachine>): Promise<void> {
   const { node, options } = broker;
   const { machine } = running;
-  if (!hasBoundedState(node)) return;
   const idExpiryMs = options.transactionalIdExpirationMs;
   if (machine.configuredExpiryMs !== idExpiryMs) {
     await running.submit({ type: 'configure', idExpiryMs }).catch((error: unknown) => {

@@ -123,12 +123,6 @@ export class GroupMachine implements StateMachine<GroupCommand, unknown, Snapsho
   #tickAt: number | undefined;
   #clock = STOPPED_CLOCK;
   #groupBytes = 0;
-  readonly #allowsParts: () => boolean;
-
-  /** @param allowsParts whether every node can restore a snapshot in parts, which needs feature level 6 */
-  constructor(allowsParts = (): boolean => false) {
-    this.#allowsParts = allowsParts;
-  }
 
   memoryBytes(): number {
     return this.#groupBytes + this.#queues.size * BYTES.queue;
@@ -225,10 +219,6 @@ export class GroupMachine implements StateMachine<GroupCommand, unknown, Snapsho
     return { groups, queues: [...this.#queues], lastNumber: this.#lastNumber, tickAt: this.#tickAt };
   }
 
-  get snapshotParts(): (() => Iterable<Part>) | undefined {
-    return this.#allowsParts() ? this.#parts : undefined;
-  }
-
   async restoreParts(parts: AsyncIterable<Part>): Promise<void> {
     for await (const part of parts) {
       if (Array.isArray(part)) this.#load(part);
@@ -247,7 +237,7 @@ export class GroupMachine implements StateMachine<GroupCommand, unknown, Snapsho
     this.#checkNumbers();
   }
 
-  *#parts(): Iterable<Part> {
+  *snapshotParts(): Iterable<Part> {
     yield this.snapshot([]);
     for (const group of this.#groups) yield toStored(group);
   }
