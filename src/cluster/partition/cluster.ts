@@ -12,7 +12,7 @@ import type { ControllerCommand } from '../../controller/commands.js';
 import { type Environment, sleep } from '../../system/environment.js';
 import { VarveError } from '../../errors/errors.js';
 import { checkInteger, checkOptionNames } from '../../errors/arguments.js';
-import { FEATURES, type Feature, supports } from '../../conventions/features.js';
+import { type Feature, supports } from '../../conventions/features.js';
 import type { Member } from '../../raft/types.js';
 import { retry, timeoutError } from '../../concurrency/retry.js';
 import { type AssignReplicasReplyHeader, FrameType } from '../../rpc/protocol.js';
@@ -58,7 +58,7 @@ const RETRY_OPTIONS = ['timeoutMs', 'signal', 'origin'];
 const originIn = ({ origin = NO_CLIENT }: RetryOptions): Origin => origin;
 
 export interface ClusterParts
-  extends Omit<PartitionHost, 'stateOf' | 'isDeleted' | 'requireFeature' | 'closing' | 'compressor' | 'compressionOf'>,
+  extends Omit<PartitionHost, 'stateOf' | 'isDeleted' | 'closing' | 'compressor' | 'compressionOf'>,
     Omit<ForwarderHost, 'nodes'> {
   readonly options: ResolvedNodeOptions;
   readonly plane: ControlPlane;
@@ -101,7 +101,6 @@ export class Cluster {
       compressionOf: (topic) => plane.topics.get(topic)?.partitionSettings.compression ?? 'producer',
       stateOf: (topic, topicId, index) => plane.stateOf(topic, topicId, index),
       isDeleted: (topicId) => plane.controller.state.isDeleted(topicId),
-      requireFeature: (feature) => plane.controller.requireLevel(FEATURES[feature]),
     };
     this.#view = new LiveClusterView(parts.options, plane);
     this.#forwarder = new Forwarder({ ...parts, nodes: () => plane.nodes });

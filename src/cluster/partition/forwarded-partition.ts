@@ -117,12 +117,7 @@ export class ForwardedPartition implements Partition {
     if (!this.isRemote) return this.#local.append(batches, options);
     const { bytes, acks, timeoutMs } = appendArguments(batches, options);
     const part: ProduceHeader[2][number] = [this.topic, this.index, bytes.length, this.topicId, this.epoch];
-    if (options.expectedOffset !== undefined) {
-      // An older leader would ignore `expectedOffset`. If the leader is downgraded after this check, its restart ends the leader epoch that
-      // the request names, so the append is refused.
-      this.#local.host.requireFeature('conditional-appends');
-      part.push(options.expectedOffset);
-    }
+    if (options.expectedOffset !== undefined) part.push(options.expectedOffset);
     // Acks 0 is forwarded as acks 1, since with acks 0 a refusal would close the connection that other calls share.
     const request: ProduceHeader = [acks || 1, timeoutMs, [part]];
     const { header } = await abortable(this.request(FrameType.Produce, request, timeoutMs, bytes), options.signal);

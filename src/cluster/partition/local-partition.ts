@@ -14,7 +14,6 @@ import { type AbortOptions, abortable, unlessAborted } from '../../concurrency/a
 import { checkInteger, checkOptionNames } from '../../errors/arguments.js';
 import type { Environment } from '../../system/environment.js';
 import { type ErrorCode, VarveError } from '../../errors/errors.js';
-import type { Feature } from '../../conventions/features.js';
 import type { Isolation, OwnLog, ProducerDescription } from '../../log/log.js';
 import { MAX_RUN_BYTES } from '../../log/partition/batch-run.js';
 import { hasOtherCodec } from '../../record/recompress.js';
@@ -59,8 +58,6 @@ export interface PartitionHost {
   isDeleted(topicId: string): boolean;
   compressionOf(topic: string): 'producer' | Compression;
   readonly compressor: Compressor;
-  /** @see Controller.requireLevel */
-  requireFeature(feature: Feature): void;
   /** Aborted, with CLOSED, when the node stops. */
   readonly closing: AbortSignal;
   /** Whether the disk has failed. This node then leads nothing, but committed records can be read. */
@@ -167,7 +164,6 @@ export class LocalPartition implements Partition, FetchSource {
     return new Promise((resolve, reject) => {
       const { bytes, acks, timeoutMs } = appendArguments(batches, options);
       const { expectedOffset } = options;
-      if (expectedOffset !== undefined) this.host.requireFeature('conditional-appends');
       const request = this.#request(acks, timeoutMs, resolve, reject);
       this.produce(request, 0, bytes, 0, bytes.length, undefined, expectedOffset);
     });

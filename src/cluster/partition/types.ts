@@ -25,7 +25,6 @@ export interface AppendOptions extends AbortOptions {
   /**
    * Appends only if the first record gets this offset. Otherwise the call fails with OFFSET_TAKEN, once the record at that offset is
    * committed, or with OFFSET_OUT_OF_RANGE if the log ends before it. With sparse offsets, Raft's own batches take offsets too.
-   * Fails with UNSUPPORTED_VERSION while a connected node is below feature level 6.
    */
   readonly expectedOffset?: number;
 }
