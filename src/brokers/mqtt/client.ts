@@ -1,6 +1,5 @@
 /** A client's identity and rights: the checks of a CONNECT, and RabbitMQ's permissions for MQTT as ACLs. */
 import type { IConnectPacket } from 'mqtt-packet';
-import { supports } from '../../conventions/features.js';
 import { type Node, type Operation, qualifyName, type VarveError } from '../../main.js';
 import type { BrokerConnection } from '../../listener/kit.js';
 import type { Claim, Will } from './machine.js';
@@ -90,13 +89,12 @@ export class Client implements Receiver {
       clientId: this.id,
       packet: pack(message),
       delayMs: 1000 * (will.properties?.willDelayInterval ?? 0),
-      ...(this.#storesOwners && { principal: this.transport.access.principal }),
+      principal: this.transport.access.principal,
     };
   }
 
   /** The user's claim to the client id. Only a user who may publish or subscribe can own it, so that others cannot lock clients out. */
-  claimOf(isClean: boolean): Claim | undefined {
-    if (!this.#storesOwners) return undefined;
+  claimOf(isClean: boolean): Claim {
     const { access, identity } = this.transport;
     return {
       user: identity.user ?? access.names[0] ?? '',
@@ -145,10 +143,6 @@ export class Client implements Receiver {
 
   #nameOf(type: 'exchange' | 'queue'): string {
     return type === 'queue' ? this.key : qualifyName(this.vhost, EXCHANGE);
-  }
-
-  get #storesOwners(): boolean {
-    return supports(this.#node.cluster.view.featureLevel, 'mqtt-owners');
   }
 
   #allows(operation: Operation, type: 'exchange' | 'queue'): boolean {
