@@ -115,7 +115,6 @@ export class ControllerDuties {
           await this.#parts.controller.submit(command, NO_CLIENT);
           if (command.type === 'adopt-topic') this.#told.add(command.topicId);
         }
-        // The addresses are advertised last, because that command is refused until all nodes support feature level 4.
         const advertise = this.#parts.addresses.advertiseCommand();
         if (advertise !== undefined) await this.#parts.controller.submit(advertise, NO_CLIENT);
       } catch (error) {

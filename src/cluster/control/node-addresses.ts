@@ -11,7 +11,6 @@ import type { ControllerCommand } from '../../controller/commands.js';
 import type { ControllerState } from '../../controller/controller-state.js';
 import type { Listeners } from '../../controller/records.js';
 import { VarveError } from '../../errors/errors.js';
-import { supports } from '../../conventions/features.js';
 import { isWildcard, sameAddress } from '../../input/address.js';
 import { NATIVE_LISTENER } from '../../rpc/protocol.js';
 import { type Address, type PeerOptions, type ResolvedNodeOptions, resolveListeners } from '../node-options.js';
@@ -82,11 +81,7 @@ export class NodeAddresses {
   /** The command that publishes this node's advertised addresses; undefined if the controller already has them. */
   advertiseCommand(): ControllerCommand | undefined {
     const { nodeId } = this.#options;
-    // Below feature level 6, omit extra listeners such as `kafka.external`: a node of an earlier release lacks them, and would report
-    // itself as not ready.
-    const isPublic = ([name]: [string, Address]): boolean =>
-      supports(this.#state.begunLevel, 'named-listeners') || !NAMED.test(name);
-    const listeners = Object.fromEntries(Object.entries(this.#advertised).filter(isPublic));
+    const listeners = { ...this.#advertised };
     if (isDeepStrictEqual(this.#state.listenersOf(nodeId), listeners)) return undefined;
     return { type: 'advertise', node: nodeId, listeners };
   }
