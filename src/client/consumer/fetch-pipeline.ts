@@ -4,7 +4,6 @@
  * The offset of a fetch is unknown until the one before is answered, so each asks the node to continue from there. A response is
  * used only if it begins where the reader is; otherwise all are dropped, and an ordinary fetch follows.
  */
-import { supports } from '../../conventions/features.js';
 import { baseOffsetAt, BATCH_HEADER_BYTES } from '../../record/record-batch.js';
 import type { Reply } from '../../rpc/connection.js';
 import { type FetchHeader, type FetchReplyHeader, FrameType } from '../../rpc/protocol.js';
@@ -73,7 +72,7 @@ export class FetchPipeline {
 
   #refill(link: NodeLink, [topic, partition, offset, topicId]: Read, { header, body }: Reply): void {
     const { maxBytes, isolation, requestTimeoutMs } = this.#options;
-    if (this.#isClosed || !supports(link.featureLevel, 'pipelined-fetches')) return;
+    if (this.#isClosed) return;
     const [highWatermark, _logStart, nextOffset, lastStableOffset = highWatermark] = header as FetchReplyHeader;
     const end = isolation === 'read_committed' ? lastStableOffset : highWatermark;
     // Pipeline only after a large response within `maxBytes`. An oversized batch would exceed the window's memory
