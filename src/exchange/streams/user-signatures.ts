@@ -3,10 +3,9 @@
  * record that has one with the stream's secret, which is in the topology, where no client reads it. A producer can still repeat a
  * signed record, but not change it.
  *
- * Earlier releases do not sign, so a stream gets its secret at feature level 6, and its records up to then are trusted as before.
+ * A stream of an earlier release gets its secret late, and its records up to then are trusted as before.
  */
 import { createHmac, timingSafeEqual } from 'node:crypto';
-import { supports } from '../../conventions/features.js';
 import { Pacer, type Record as TopicRecord, type Timer } from '../../main.js';
 import type { Queue, Topology } from '../../queue/main.js';
 import { isStream } from '../routing/queue-declaration.js';
@@ -54,7 +53,6 @@ export async function beginSigning(
   stream: Queue,
   isNew: boolean,
 ): Promise<void> {
-  if (!supports(node.cluster.view.featureLevel, 'signed-user-ids')) return;
   await topology.add({
     key: secretKey(stream),
     value: node.environment.randomBytes(32).toString('hex'),
