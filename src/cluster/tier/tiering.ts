@@ -7,7 +7,6 @@ import { type Backoff, backoffMs } from '../../concurrency/backoff.js';
 import { NO_CLIENT } from '../../concurrency/change-origin.js';
 import type { Environment, Timer } from '../../system/environment.js';
 import { invariant, VarveError } from '../../errors/errors.js';
-import { supports } from '../../conventions/features.js';
 import type { Metric, Sample } from '../../diagnostics/metric.js';
 import type { ObjectStore } from '../../objects/object-store.js';
 import { ObjectCache } from '../../tier/object-cache.js';
@@ -244,7 +243,7 @@ export class Tiering implements TierHost {
     const { topicId } = replica.log;
     const { state } = plane.controller;
     const [topic, record] = [plane.topicOf(topicId), state.topicOf(topicId)];
-    const isReady = leader.isLeading && supports(state.begunLevel, 'tiered-topics') && plane.hasItsSettings(replica);
+    const isReady = leader.isLeading && plane.controller.hasBegun && plane.hasItsSettings(replica);
     if (!isReady || topic === undefined || record === undefined) return TICK_MS;
     const isAstray = !this.clusterStore.isOwn && this.#watch.error !== '';
     if (isAstray) await this.#handOver(replica);
