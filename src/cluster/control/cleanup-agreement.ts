@@ -4,7 +4,6 @@
  * the nodes that would delete as much outnumber those that would keep more.
  */
 import { VarveError } from '../../errors/errors.js';
-import { supports } from '../../conventions/features.js';
 import type { Log } from '../../log/log.js';
 import type { LogOptions } from '../../log/options.js';
 import { resolveLogOptions } from '../../log/resolved-options.js';
@@ -42,7 +41,6 @@ export class CleanupAgreement {
 
   /** Call this first on a new control connection, so that the settings arrive before any vote. */
   connected(link: PeerLink): void {
-    if (!supports(link.featureLevel, 'cleanup-agreement')) return;
     const rows = this.#configured.all.map(({ topicId, log }) => [topicId, ...limitsOf(resolveLogOptions(log))]);
     // If the connection is lost, the next one repeats this.
     while (rows.length > 0) link.ask(FrameType.Cleanup, rows.splice(0, TOPICS_PER_FRAME), ANSWER_MS).catch(() => {});
