@@ -13,7 +13,6 @@
 import type { Environment, Timer } from '../../system/environment.js';
 import { isReservedTopicName } from '../../controller/internal-topics.js';
 import { VarveError } from '../../errors/errors.js';
-import { supports } from '../../conventions/features.js';
 import type { NodeId } from '../../raft/types.js';
 import { isInternalTopic } from '../../conventions/topic-name.js';
 import type { Controller } from '../control/controller.js';
@@ -108,8 +107,8 @@ export class BackupCuts {
   /** The bounds of the partitions that are not `led`. @throws VarveError NOT_LEADER if one of them is needed */
   async #leaderless(nodes: NodeId[], led: ReadonlySet<string>, needed: unknown): Promise<Map<string, CutBounds>> {
     const { clusterId, controller } = this.#host;
-    const { topics, begunLevel } = controller.state;
-    const names = Array.isArray(needed) && supports(begunLevel, 'cluster-identity') ? new Set(needed) : undefined;
+    const { topics } = controller.state;
+    const names = Array.isArray(needed) ? new Set(needed) : undefined;
     const found = new Map<string, CutBounds>();
     for (const [topic, topicId, count] of logsOf(clusterId, topics)) {
       for (let partition = 0; partition < count; partition++) {
