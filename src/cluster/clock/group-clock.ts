@@ -13,7 +13,6 @@
  * help a slow peer. After two timeouts the peer is disconnected. Timed work, such as a long poll or retention, sets an
  * alarm.
  */
-import { supports } from '../../conventions/features.js';
 import type { Member, NodeId } from '../../raft/types.js';
 import type { HeartbeatHeader } from '../../rpc/protocol.js';
 import { HeartbeatRoll } from './heartbeat-roll.js';
@@ -116,7 +115,7 @@ export class GroupClock {
       replica.quiescence.followerReadsUntil = replica.host.now() + FOLLOWER_READS_MS;
       replica.quiescence.ticksSinceFollowerReads = 0;
       this.wake(replica);
-    } else if (supports(this.#host.links.get(replica.leader)?.supportedLevel ?? 0, 'deferred-commits')) {
+    } else {
       this.#rolls.get(replica.leader)?.noteRead(replica, replica.host.now());
     }
   }

@@ -163,36 +163,28 @@ test('the commit of a deletion is not deferred', async () => {
   expect(cluster.replicas('events', 0).map(({ start }) => start)).toEqual([end, end, end]);
 });
 
-test.each([
-  [7, [[['t', 0]], undefined, [['t', 0]]]],
-  // Earlier builds close the connection on a heartbeat with this field.
-  [6, [undefined, undefined, undefined]],
-])(
-  'a follower names a group with readers once a minute, and never to an earlier build (level %d)',
-  (supportedLevel, expected) => {
-    let now = 0;
-    const named: unknown[] = [];
-    const replica = {
-      log: { topicId: 't', partition: 0 },
-      term: 1,
-      leader: 2,
-      host: { now: () => now },
-    } as unknown as Replica;
-    const link = {
-      id: 2,
-      watch: () => {},
-      supportedLevel,
-      sendHeartbeat: (header) => named.push(header[5]),
-    } as unknown as PeerLink;
-    const partitions = { replicas: [], find: () => replica };
-    const clock = new GroupClock({ ...ALL_CLOSE, links: new Map([[2, link]]), partitions });
-    clock.connected(link);
-    for (now of [0, 59_000, 60_000]) {
-      for (let i = 0; i < 2; i++) {
-        clock.expectFollowerReads(replica);
-        clock.tick(now);
-      }
+test('a follower names a group with readers once a minute', () => {
+  let now = 0;
+  const named: unknown[] = [];
+  const replica = {
+    log: { topicId: 't', partition: 0 },
+    term: 1,
+    leader: 2,
+    host: { now: () => now },
+  } as unknown as Replica;
+  const link = {
+    id: 2,
+    watch: () => {},
+    sendHeartbeat: (header) => named.push(header[5]),
+  } as unknown as PeerLink;
+  const partitions = { replicas: [], find: () => replica };
+  const clock = new GroupClock({ ...ALL_CLOSE, links: new Map([[2, link]]), partitions });
+  clock.connected(link);
+  for (now of [0, 59_000, 60_000]) {
+    for (let i = 0; i < 2; i++) {
+      clock.expectFollowerReads(replica);
+      clock.tick(now);
     }
-    expect(named).toEqual(expected);
-  },
-);
+  }
+  expect(named).toEqual([[['t', 0]], undefined, [['t', 0]]]);
+});
