@@ -1,4 +1,4 @@
-/** Turns findings into the sentences that a node reports, and the sentences of brokers and of earlier releases into findings. */
+/** Turns findings into the sentences that a node reports, and the sentences of brokers into findings. */
 import { shortageText } from '../disk/disk-errors.js';
 import { type Finding, type FindingCode, found, type Severity, sentenceOf } from './finding.js';
 import type { NodeHealth, NodeStatus, ReportedFinding } from './status.js';
@@ -16,17 +16,7 @@ export interface Readiness {
 /** A callback that reports a broker's readiness: see `Node.addReadinessCheck`. */
 export type ReadinessCheck = () => Readiness;
 
-type BasicStatus = Pick<NodeStatus, 'store' | 'missingFounders'> &
-  Partial<Pick<NodeStatus, 'diskFailure' | 'health' | 'warnings'>>;
-
-/** The wording of the releases that report no findings, which can no longer change. */
-const RELEASED_WORDING: readonly (readonly [RegExp, FindingCode])[] = [
-  [/^the \S+ listener is not enabled/, 'listener-missing'],
-  [/^tiered storage: /, 'object-store'],
-  [/^memory alarm/, 'memory-alarm'],
-  [/^the disk is slow/, 'disk-slow'],
-  [/^partitions of the cluster without a leader/, 'partitions-offline'],
-];
+type BasicStatus = Pick<NodeStatus, 'store' | 'missingFounders'> & Partial<Pick<NodeStatus, 'diskFailure'>>;
 
 export function worded(finding: Finding): ReportedFinding {
   return { ...finding, message: sentenceOf(finding) };
@@ -47,7 +37,7 @@ export function ofReadiness({ reasons, faults, warnings }: Readiness, code: Find
   return [...of('unready', reasons), ...of('fault', faults), ...of('warning', warnings)];
 }
 
-/** The findings that follow from fields which every release reports. */
+/** The findings that follow from the state of the store and of the founding. */
 export function basicFindings({ diskFailure = '', store, missingFounders }: BasicStatus): Finding[] {
   const isSpace = (store.shortage ?? 'space') === 'space';
   return [
@@ -57,36 +47,10 @@ export function basicFindings({ diskFailure = '', store, missingFounders }: Basi
   ];
 }
 
-/** A node's findings, whatever its release. */
-export function findingsOf(status: BasicStatus): readonly ReportedFinding[] {
-  if (status.health?.findings !== undefined) return status.health.findings;
-  const basic = basicFindings(status).map(worded);
-  const risks = (status.warnings ?? []).flatMap((detail) => found('other', true, { severity: 'risk', detail }));
-  const told = [...ofReadiness(status.health ?? {}), ...risks].flatMap((finding) => {
-    const [, code = finding.code] = RELEASED_WORDING.find(([wording]) => wording.test(finding.detail)) ?? [];
-    return basic.some(({ message }) => message === finding.detail) ? [] : { ...worded(finding), code };
-  });
-  return [...basic, ...told];
+export function findingsOf({ health }: Pick<NodeStatus, 'health'>): readonly ReportedFinding[] {
+  return health?.findings ?? [];
 }
 
-export function reportedHealth(status: BasicStatus): NodeHealth {
+export function reportedHealth(status: Pick<NodeStatus, 'health'>): NodeHealth {
   return healthOf(findingsOf(status));
-}
-
-type ReplicaCounts = Readonly<Record<'total' | 'offline' | 'stopped' | 'abstaining' | 'damaged', number>> & {
-  readonly electing?: number;
-};
-
-/** The health in a node's figures. Earlier releases, which alone count `electing`, send the faults of their replicas only as counts. */
-export function healthOfFigures(figures: BasicStatus & { checked: NodeHealth; partitions: ReplicaCounts }): NodeHealth {
-  const { total, offline, stopped, abstaining, damaged, electing } = figures.partitions;
-  if (electing === undefined) return figures.checked;
-  const severity = 'unready';
-  const counted = [
-    ...found('replicas-stopped', stopped, { severity }),
-    ...found('no-leader', offline > electing && offline, { severity, detail: total }),
-    ...found('replicas-abstaining', abstaining, { severity }),
-    ...found('replicas-corrupted', damaged, { severity }),
-  ];
-  return healthOf([...findingsOf({ ...figures, health: figures.checked }), ...counted.map(worded)]);
 }

@@ -2,10 +2,8 @@
  * Exchanges the nodes' reports, and answers what the others are good for. A close peer gets the report at every check, and any other
  * for a few checks after a change.
  */
-import { supports } from '../../conventions/features.js';
 import { majority } from '../../raft/quorum.js';
 import type { NodeId } from '../../raft/types.js';
-import type { Connection } from '../../rpc/connection.js';
 import { type Frame, unpackHeader } from '../../rpc/frame.js';
 import { FrameType } from '../../rpc/protocol.js';
 import type { Neighbors } from '../clock/neighbors.js';
@@ -72,7 +70,7 @@ export class PeerReports {
     return this.#reportOf(id) !== undefined || this.where(({ hears }) => hears?.includes(id)).length > 0;
   }
 
-  /** Whether the node takes writes, and so replicas. One below the cluster's feature level does not, and may be too old to say so. */
+  /** Whether the node takes writes, and so replicas. One below the cluster's feature level does not. */
   mayReceive(id: NodeId): boolean {
     const { links, plane } = this.#parts;
     const level = links.get(id)?.featureLevel ?? Number.POSITIVE_INFINITY;
@@ -177,9 +175,7 @@ export class PeerReports {
     const standing = [works, accessChangedBefore, isFull, isSlow, hears].join();
     for (const link of this.#parts.links.values()) {
       const peer = this.of(link.id);
-      const takesReports =
-        supports(link.featureLevel, 'health-reports') || supports(link.supportedLevel, 'reports-while-held');
-      if (!peer || !takesReports) continue;
+      if (peer === undefined) continue;
       const { isStuck, isDue } = check(link, peer);
       if (!takeNews(peer, link, standing) && !isDue) continue;
       // The peer is told, since the end of a stuck connection may not reach it either.
@@ -196,23 +192,17 @@ export class PeerReports {
   }
 
   /** Takes a peer's report. @returns false for a frame of another type */
-  onFrame(link: PeerLink, { type, header, correlationId }: Frame, connection: Connection): boolean {
+  onFrame(link: PeerLink, { type, header }: Frame): boolean {
     const peer = this.of(link.id);
-    if (peer === undefined || (type !== FrameType.Fitness && type !== FrameType.DiskDelay)) return false;
+    if (peer === undefined || type !== FrameType.Fitness) return false;
     const wasSlow = peer.isSlow;
-    if (type === FrameType.DiskDelay) {
-      // Releases before feature level 8 ask for the write delay, and say with the question whether they are slow.
-      peer.isSlow = unpackHeader(header)[0] === 'slow';
-      connection.reply(FrameType.DiskDelayReply, correlationId, [this.#own.writeDelayMs]);
-    } else {
-      const [works, sentBytes, isStuck, isDraining, accessChangedBefore, isFull, ...later] = unpackHeader(header);
-      const [isSlow = wasSlow, writeDelayMs, hears] = later;
-      Object.assign(peer, { works, isDraining, accessChangedBefore, isFull, isSlow, writeDelayMs });
-      peer.hears = Array.isArray(hears) ? hears : undefined;
-      peer.data.reportedBytes = Number(sentBytes);
-      if (isStuck === true) replaceData(link, peer.data);
-      if (isFull !== this.fullNodes.has(link.id)) this.#countFull();
-    }
+    const [works, sentBytes, isStuck, isDraining, accessChangedBefore, isFull, ...rest] = unpackHeader(header);
+    const [isSlow, writeDelayMs, hears] = rest;
+    Object.assign(peer, { works, isDraining, accessChangedBefore, isFull, isSlow, writeDelayMs });
+    peer.hears = Array.isArray(hears) ? hears : undefined;
+    peer.data.reportedBytes = Number(sentBytes);
+    if (isStuck === true) replaceData(link, peer.data);
+    if (isFull !== this.fullNodes.has(link.id)) this.#countFull();
     if (wasSlow && !peer.isSlow && link.isUp('data')) this.#parts.balance.peerUp(link.id);
     return true;
   }

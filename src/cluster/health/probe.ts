@@ -2,7 +2,6 @@
  * Tests a node's disk and data connections on request. A hung fsync, or a path that drops large packets, shows only once something is
  * written, so an idle node cannot vouch for them otherwise.
  */
-import { supports } from '../../conventions/features.js';
 import type { ControlPlane } from '../control/control-plane.js';
 import { found } from '../finding.js';
 import { succeeds } from '../moves/parts.js';
@@ -30,9 +29,7 @@ export class Probe {
 
   /** Runs the tests. In the status, a failed write is a reason, and a data connection that has failed its test is down. */
   async status(): Promise<OwnStatus> {
-    const links = [...this.#replication.links.values()].filter(({ featureLevel }) =>
-      supports(featureLevel, 'health-reports'),
-    );
+    const links = [...this.#replication.links.values()];
     const [hasSynced, ...echoes] = await Promise.all([
       this.#testDisk(),
       ...links.map((link) => link.echo(ECHO, PROBE_MS)),

@@ -164,7 +164,7 @@ export interface NodeFigures
   readonly refusedRequests: ReadonlyMap<string, number>;
   /** Request latencies by frame type. */
   readonly latencies: ReadonlyMap<number, Latencies>;
-  /** The health report. In a peer's figures, read it with `healthOfFigures`, since earlier releases send only a part. */
+  /** The health report. */
   readonly checked: NodeHealth;
 }
 

@@ -2,7 +2,6 @@
 import { rateOf } from '../../cluster/activity.js';
 import type { Node } from '../../cluster/node/node.js';
 import type { LoadActivity } from '../../cluster/node/node-activity.js';
-import { healthOfFigures } from '../../cluster/reported-health.js';
 import type { NodeHealth } from '../../cluster/status.js';
 import { formatAddress } from '../../input/address.js';
 import type { NodeLoad, NodeRow, Sampled } from './contract.js';
@@ -32,7 +31,7 @@ export async function measureNodes(node: Node, earlier: Earlier<NodeTable> | und
     const total = (name: 'connections' | 'bytesIn' | 'bytesOut'): number => sumOf(listeners, (each) => each[name])!;
     loads.set(id, {
       ...load!,
-      health: healthOfFigures(load!.figures),
+      health: load!.figures.checked,
       connections: total('connections'),
       bytesIn: total('bytesIn'),
       bytesOut: total('bytesOut'),

@@ -9,7 +9,8 @@ import { checkCluster, judgeCluster } from '../../../src/cli/setup/cluster-check
 import { doctorCommand } from '../../../src/cli/setup/doctor-command.js';
 import { type Finding, judgeFsync } from '../../../src/cli/setup/findings.js';
 import { judgeFileSystem, judgeLimits, judgePorts } from '../../../src/cli/setup/host-checks.js';
-import { reportedHealth } from '../../../src/cluster/reported-health.js';
+import { found } from '../../../src/cluster/finding.js';
+import { basicFindings, healthOf, worded } from '../../../src/cluster/reported-health.js';
 import { Node } from '../../../src/main.js';
 import { Authority } from '../../security/authority.js';
 import { temporaryDirectory } from '../../temporary-directory.js';
@@ -158,6 +159,9 @@ const status = (nodeId: number, changes: object) => ({
   ...{ clockSkewMs: 0, journal: { syncLatencyBuckets: [0, 0, 9] }, ...changes },
 });
 
+const FULL = { store: { full: true, shortage: 'space' }, missingFounders: [] };
+const health = (...findings) => ({ health: healthOf(findings.flat().map(worded)) });
+
 test('doctor reports differences between nodes', () => {
   const expired = new X509Certificate(readFileSync(new Authority().issue({ commonName: 'k', days: -1 }).certFile));
   const findings = judgeCluster({
@@ -172,7 +176,7 @@ test('doctor reports differences between nodes', () => {
     ],
     statuses: [
       status(1, { peers: [{ nodeId: 4, lastError: 'wrong cluster' }] }),
-      status(2, { version: '2', clockSkewMs: -5000, store: { full: true, shortage: 'space' } }),
+      status(2, { version: '2', clockSkewMs: -5000, ...FULL, ...health(basicFindings(FULL)) }),
       status(3, { journal: { syncLatencyBuckets: [1, ...Array(11).fill(0), 9] }, warnings: ['one voter'] }),
     ],
   });
@@ -227,16 +231,20 @@ test('doctor names the port that is dialed, whichever end of a missing connectio
 });
 
 test("doctor reports each of a node's faults once, under the check that scripts know", () => {
-  const full = { store: { full: true }, diskFailure: '', missingFounders: [] };
   const shared = { warnings: ['one voter'], tier: { lagBytes: 0, lagMs: 0, remoteBytes: 0, error: 'denied' } };
-  const health = (...reasons: string[]) => ({ ...shared, health: { reasons, warnings: ['tiered storage: denied'] } });
+  const denied = found('object-store', true, { detail: 'denied' });
   const findings = judgeCluster({
     cluster: { controller: 1, nodes: [node(1, 'a', { amqp: {} }), node(2, 'b', {})] },
     endpoints: [],
     statuses: [
-      status(1, { ...full, ...health(...reportedHealth(full).reasons) }),
+      status(1, { ...FULL, ...shared, ...health(basicFindings(FULL), denied) }),
       status(2, {
-        ...health('the amqp listener is not enabled on node 2', '1 replicas have stopped'),
+        ...shared,
+        ...health(
+          found('listener-missing', [2], { detail: 'amqp' }),
+          found('replicas-stopped', 1, { severity: 'unready' }),
+          denied,
+        ),
         partitions: [{ ...replica, stopped: 'fenced' }],
       }),
     ],

@@ -3,7 +3,7 @@ import { rmSync } from 'node:fs';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { checkStop } from '../../../src/cluster/node/stop-check.js';
 import { ProgressWatch } from '../../../src/cluster/health/progress-watch.js';
-import { healthOf, healthOfFigures, worded } from '../../../src/cluster/reported-health.js';
+import { healthOf, worded } from '../../../src/cluster/reported-health.js';
 import { judgeStop } from '../../../src/cluster/stop-verdict.js';
 import { RunningMachine } from '../../../src/machine/running-machine.js';
 import { Producer } from '../../../src/main.js';
@@ -204,10 +204,3 @@ test("an idle state machine is not sampled, and is watched again from its log's 
     await cluster.sleep(26_000);
     expect(leader.node.status().health.reasons.join()).toContain('metadata changes have not been applied');
   }));
-
-test('the figures of an earlier release give the answer of its own /readyz', () => {
-  const partitions = { total: 6, offline: 2, stopped: 0, abstaining: 0, damaged: 0 };
-  const figures = { store: { full: false }, missingFounders: [], checked: HEALTHY };
-  const reasons = (electing) => healthOfFigures({ ...figures, partitions: { ...partitions, electing } }).reasons;
-  expect([0, 2, undefined].map(reasons)).toEqual([['2 of 6 partitions have no known leader'], [], []]);
-});
