@@ -11,12 +11,6 @@ const WAIT_MS = 30_000;
 /** @see Admin.raiseFeatureLevel */
 export async function raiseFeatureLevel(cluster: ClusterClient): Promise<number> {
   const { environment } = cluster;
-  const { nodes } = await describeCluster(cluster);
-  // An earlier release reports no levels, and would not understand the request.
-  if (nodes.every(({ supportedFeatureLevel }) => supportedFeatureLevel === undefined)) {
-    const reason = 'the node that answered runs an earlier release: upgrade every node first';
-    throw new VarveError('UNSUPPORTED_VERSION', `cannot raise the feature level: ${reason}`);
-  }
   const { header } = await cluster.requestAny('the feature level', FrameType.RaiseLevel, []);
   const [level] = header as [number];
   for (const deadline = environment.monotonic() + WAIT_MS; ; await sleep(environment, POLL_MS)) {
