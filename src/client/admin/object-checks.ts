@@ -2,11 +2,10 @@
 import { responseOf } from '../../cluster/machine/call-replies.js';
 import { OBJECT_CHECK_CHANNEL, type ObjectCheck } from '../../cluster/tier/object-audit.js';
 import { VarveError } from '../../errors/errors.js';
-import { FEATURES, supports } from '../../conventions/features.js';
 import { inParallel } from '../../concurrency/in-parallel.js';
 import { FrameType } from '../../rpc/protocol.js';
 import type { ClusterClient } from '../cluster-client.js';
-import { describeCluster, listTopics } from './topics.js';
+import { listTopics } from './topics.js';
 
 const PARALLEL_CHECKS = 8;
 const LEADER_TIMEOUT_MS = 10_000;
@@ -23,14 +22,9 @@ export interface PartitionObjects extends ObjectCheck {
 /**
  * Untiered topics are checked too, since one that was tiered keeps its objects.
  * @returns the partitions that have recorded objects, or could not be checked
- * @throws VarveError UNKNOWN_TOPIC, UNSUPPORTED_VERSION, NOT_AUTHORIZED
+ * @throws VarveError UNKNOWN_TOPIC, NOT_AUTHORIZED
  */
 export async function checkObjects(cluster: ClusterClient, only: string | undefined): Promise<PartitionObjects[]> {
-  const { featureLevel } = await describeCluster(cluster);
-  if (!supports(featureLevel, 'object-checks')) {
-    const message = `a check of objects needs feature level ${FEATURES['object-checks']}, and the cluster is at ${featureLevel}`;
-    throw new VarveError('UNSUPPORTED_VERSION', message);
-  }
   const topics = await listTopics(cluster, only === undefined ? undefined : [only]);
   if (only !== undefined && topics.length === 0)
     throw new VarveError('UNKNOWN_TOPIC', `the cluster has no topic ${JSON.stringify(only)}`);
