@@ -8,7 +8,6 @@
  * A node announces a run only once the run, and any rollback before it, is on its disk. Until then its peers keep the evidence.
  */
 import { VarveError } from '../../errors/errors.js';
-import { supports } from '../../conventions/features.js';
 import type { NodeEvent } from '../../diagnostics/node-event.js';
 import { includes, isVoter } from '../../raft/membership.js';
 import type { Member, NodeId } from '../../raft/types.js';
@@ -116,7 +115,7 @@ export class RollbackGuard {
     this.#announceAt = now + ANNOUNCE_MS;
     const { links, plane } = this.#parts;
     const isPending = this.#lineage.rollback === 'pending';
-    const isOn = isPending || (links.size > 0 && supports(plane().controller.state.begunLevel, 'rollback-guard'));
+    const isOn = isPending || (links.size > 0 && plane().controller.hasBegun);
     const isDue = (isOn && this.#savedRun !== this.#lineage.run) || (this.#hasNews && now >= this.#saveAt);
     if (isDue && this.#saving === undefined) {
       this.#saveAt = now + SAVE_MS;
@@ -142,7 +141,7 @@ export class RollbackGuard {
     const { links, neighbors } = this.#parts;
     const turn = this.#announcements++ % links.size;
     for (const [index, link] of [...links.values()].entries()) {
-      if (!supports(link.featureLevel, 'rollback-guard') || this.#announced.get(link) === text) continue;
+      if (this.#announced.get(link) === text) continue;
       if (index !== turn && this.#announced.has(link) && neighbors.of(link) === 'distant') continue;
       if (link.sendDiskVersion(version)) this.#announced.set(link, text);
     }

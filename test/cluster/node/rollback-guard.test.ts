@@ -11,9 +11,9 @@ async function rolledBack() {
   const replace = vi.fn(async (_, bytes) => Object.assign(disk, JSON.parse(bytes).lineage));
   const flush = vi.fn(async () => {});
   const find = vi.fn(() => ({}));
-  const link = { id: 2, featureLevel: 7, sendDiskVersion: vi.fn(() => true) };
+  const link = { id: 2, sendDiskVersion: vi.fn(() => true) };
   const plane = {
-    controller: { state: { begunLevel: 7 }, query: async (read) => read(), replica: { log: { flush } } },
+    controller: { hasBegun: true, query: async (read) => read(), replica: { log: { flush } } },
     topics: new Map([['later', { topicId: 't', initialVoters: [[self]] }]]),
   };
   const guard = new RollbackGuard({
