@@ -24,7 +24,7 @@ import { catchUp, type MoveParts } from './parts.js';
 const ANSWER_MS = 3000;
 /** A smaller copy is not checked, as a new partition is not. */
 const CHECKED_BYTES = 64 * 1024;
-/** An approval lapses after this long without a new check or progress. Earlier releases check only once. */
+/** An approval lapses after this long without a new check or progress. */
 const LAPSE_MS = 30_000;
 
 type Copy = Place & { readonly sizeBytes: number };
@@ -51,7 +51,7 @@ export class CopyRoom {
     const lacks = nodes.map(async (node) => {
       if (node === this.#parts.self.id) return this.#lackHere({ topicId, partition, sizeBytes });
       const link = this.#parts.links.get(node);
-      if (link === undefined || !supports(link.featureLevel, 'room-checks')) return '';
+      if (link === undefined) return '';
       const [lack] = await link.ask(FrameType.ReserveRoom, [topicId, partition, sizeBytes], ANSWER_MS).catch(() => []);
       return typeof lack === 'string' ? lack : '';
     });
