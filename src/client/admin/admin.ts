@@ -346,7 +346,7 @@ export class Admin {
 
   /**
    * What self-healing is doing, and would do next: docs/guides/self-healing.md. Changes nothing.
-   * @throws VarveError UNSUPPORTED_VERSION below feature level 7; TIMEOUT, CLOSED
+   * @throws VarveError TIMEOUT, CLOSED
    */
   describeHealing(): Promise<HealingDescription> {
     return describeHealing(this.#cluster);
@@ -488,7 +488,7 @@ export class Admin {
 
   /**
    * Makes all of the changes, in order, or none. Resolves when they are in effect on every node that is reachable.
-   * @throws VarveError INVALID_ARGUMENT, NOT_AUTHORIZED, UNSUPPORTED_VERSION below feature level 5, TIMEOUT, CLOSED
+   * @throws VarveError INVALID_ARGUMENT, NOT_AUTHORIZED, TIMEOUT, CLOSED
    */
   changeAccess(changes: readonly AccessChange[]): Promise<void> {
     return changeAccess(this.#cluster, changes);

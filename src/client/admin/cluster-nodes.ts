@@ -5,7 +5,6 @@
  */
 import { sleep } from '../../system/environment.js';
 import { checkOwnCommand } from '../../cluster/control/controller-commands.js';
-import { supports } from '../../conventions/features.js';
 import { isInternalTopic } from '../../conventions/topic-name.js';
 import { INTERNAL_LOGS } from '../../cluster/node-options.js';
 import { isInternal } from '../../controller/internal-topics.js';
@@ -49,10 +48,10 @@ export async function drainNode(
   options: ManyMovesOptions = {},
   shrinkable: ReadonlySet<string> = new Set(),
 ): Promise<ReplacedPartition[]> {
-  const { nodes, featureLevel } = await describeCluster(cluster);
+  const { nodes } = await describeCluster(cluster);
   const leaving = new Set([node].flat());
   // Self-healing must not give a node a share of the replicas while it is drained.
-  for (const { id } of supports(featureLevel, 'self-healing') ? nodes : []) {
+  for (const { id } of nodes) {
     if (leaving.has(id))
       await cluster.requestAny('the controller', FrameType.Command, [{ type: 'end-share', node: id }]);
   }

@@ -149,7 +149,7 @@ export class Healer {
   async #round(): Promise<void> {
     const { environment, event } = this.#parts;
     const controller = this.#controller;
-    if (!controller.replica.mayRead || !supports(controller.state.begunLevel, 'self-healing')) return;
+    if (!controller.replica.mayRead || !controller.hasBegun) return;
     const watch = this.#currentWatch();
     if (watch.isHalted) watch.since = environment.monotonic();
     const isActive = !watch.isHalted && !controller.state.moves.isHealingPaused;
@@ -158,8 +158,7 @@ export class Healer {
     const states = survey.nodes.map(({ disk, ...node }) => [node, isFilling(disk)]);
     const counts = [...controller.state.replicaCounts()];
     const internal = this.#parts.internal.map(({ membership }) => membership.offset);
-    const { begunLevel } = controller.state;
-    const digest = JSON.stringify([states, survey.running, survey.twins, isPaused, counts, internal, begunLevel]);
+    const digest = JSON.stringify([states, survey.running, survey.twins, isPaused, counts, internal]);
     if (digest === watch.digest && --watch.roundsLeft > 0) return;
 
     const facts = await this.#surveyPartitions(survey);
@@ -345,8 +344,7 @@ export class Healer {
       if (from !== 0 || replica.leader === 0 || replica.isLeader) throw replica.notLeader();
       return (await channel.request(replica.leader, ['describe'])) as HealingDescription;
     }
-    if (!supports(state.begunLevel, 'self-healing'))
-      throw new VarveError('UNSUPPORTED_VERSION', 'self-healing needs feature level 7: upgrade all nodes first');
+    this.#controller.requireBegun();
     const facts = await this.#surveyPartitions(await this.#surveyNodes(this.#currentWatch(), null));
     const plan = planHealing(facts);
     const requests = mover.moves.filter((move) => !isHealing(move));

@@ -29,8 +29,9 @@ export interface MoveParts {
   readonly controller: {
     readonly state: ControllerState;
     readonly replica: Replica;
-    readonly hold: { readonly announced: number };
-    readonly machine: { readonly version: number };
+    /** @see Controller.hasBegun */
+    readonly hasBegun: boolean;
+    requireBegun(): void;
     submit(command: ControllerCommand, origin: Origin): Promise<unknown>;
     query<T>(read: (state: ControllerState) => T): Promise<T>;
   };
