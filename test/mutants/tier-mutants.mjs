@@ -134,7 +134,7 @@ export const tierMutants = [
     name: 'tier-asks-no-replica',
     says: 'only the leader looks for an object',
     file: LEADER,
-    changes: [['nodes.length === 1 ||', 'nodes.length >= 1 ||']],
+    changes: [['(nodes.length === 1) return [host', '(nodes.length >= 1) return [host']],
     killer: accidents,
   },
   {

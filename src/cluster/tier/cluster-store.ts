@@ -10,7 +10,6 @@
  */
 import { NO_CLIENT } from '../../concurrency/change-origin.js';
 import { VarveError } from '../../errors/errors.js';
-import { supports } from '../../conventions/features.js';
 import { inParallel } from '../../concurrency/in-parallel.js';
 import type { NodeEvent } from '../../diagnostics/node-event.js';
 import { EMPTY_BODY, unavailable } from '../../objects/object-store.js';
@@ -73,12 +72,6 @@ export class ClusterStore {
     channel.serve(async ([marker, objects]) => (await this.#absent(objects)).size === 0 && this.#has(marker));
   }
 
-  /** Whether every node supports the marker and claims. Until then there is neither, and no other node to ask. */
-  get supportsClaims(): boolean {
-    const { controller } = this.#parts.plane;
-    return supports(controller.commonLevel, 'store-claims');
-  }
-
   /**
    * Checks the marker and the claims.
    * @returns whether this node may delete objects now; @throws VarveError OBJECT_STORE_UNAVAILABLE, also for another store
@@ -128,12 +121,8 @@ export class ClusterStore {
   }
 
   async #look(): Promise<boolean> {
-    if (!this.supportsClaims) {
-      if (!this.isOwn) await this.#requireOldObjects();
-      this.isOwn = true;
-      return true;
-    }
-    if (!supports(this.#state.begunLevel, 'store-claims')) return false;
+    // The marker's key needs the cluster's identity.
+    if (!this.#parts.plane.controller.hasBegun) return false;
     if (this.#state.storeId === '') await this.#record();
     await this.#requireMarker();
     if (this.#candidate !== undefined && this.#candidate !== this.#state.storeId)

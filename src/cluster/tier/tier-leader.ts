@@ -239,7 +239,7 @@ export class TierLeader {
     this.#requireSeen(await clusterStore.missingAmong(objects));
     const { voters, outgoing } = membership.configuration;
     const nodes = [...new Set([...voters, ...outgoing].map(({ id }) => id))];
-    if (nodes.length === 1 || !clusterStore.supportsClaims) return [host.self.id];
+    if (nodes.length === 1) return [host.self.id];
     const witness = await clusterStore.witnessAmong(nodes, objects);
     if (witness !== undefined) return [host.self.id, witness];
     const why = 'no other replica sees it, so its records stay on the disks. Give every node the same --object-store';
