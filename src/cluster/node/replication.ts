@@ -6,7 +6,6 @@
  * committed records.
  */
 import { VarveError } from '../../errors/errors.js';
-import { supports } from '../../conventions/features.js';
 import { schedulerOf } from '../../concurrency/scheduler.js';
 import type { Store } from '../../store/store.js';
 import type { NodeId, Sender } from '../../raft/types.js';
@@ -351,10 +350,6 @@ export class Replication {
       send: ({ topicId, partition }, message, bodies, bytes) => {
         this.links.get(message.to.id)?.send(topicId, partition, message, bodies, bytes);
         this.turns.schedulePass();
-      },
-      checksTombstones: () => {
-        const { controller } = this.plane;
-        return supports(controller.commonLevel, 'tombstone-checks');
       },
       checkCopy: (replica, peer) => this.care.checkCopy(replica, this.links.get(peer)),
       schedule: (replica) => this.turns.schedule(replica),

@@ -24,13 +24,13 @@ const NO_BODIES: readonly Buffer[] = [];
 
 export class MessageSender {
   readonly #log: Log;
-  readonly #host: Pick<ReplicaHost, 'send' | 'checksTombstones'>;
+  readonly #host: Pick<ReplicaHost, 'send'>;
   readonly #later: (run: () => void) => void;
   /** The pending disk read for each peer. */
   #reading: Map<NodeId, Promise<void>> | undefined;
 
   /** @param later runs a callback that was waiting for a disk read, unless the callback has become obsolete */
-  constructor(log: Log, host: Pick<ReplicaHost, 'send' | 'checksTombstones'>, later: (run: () => void) => void) {
+  constructor(log: Log, host: Pick<ReplicaHost, 'send'>, later: (run: () => void) => void) {
     this.#log = log;
     this.#host = host;
     this.#later = later;
@@ -111,7 +111,7 @@ export class MessageSender {
 
   #sendWith(message: AppendMessage, batches: Batches): Batches {
     const { tombstonesRemovedTo } = this.#log.compaction;
-    const lacksTombstones = tombstonesRemovedTo > message.start && this.#host.checksTombstones();
+    const lacksTombstones = tombstonesRemovedTo > message.start;
     const sent: SentAppend = lacksTombstones ? { ...message, tombstonesRemovedTo } : message;
     this.#host.send(this.#log, sent, batches.views, batches.bytes);
     return batches;

@@ -59,8 +59,6 @@ export interface ReplicaHost {
   readonly random: () => number;
   readonly createCore: (options: RaftOptions, log: Log) => Raft;
   send(log: Log, message: Message, bodies: readonly Buffer[], bytes: number): void;
-  /** Whether every node understands appends that say how far tombstones were removed. */
-  checksTombstones(): boolean;
   /** Resolves once the peer has sent an intact copy of the replica's offsets. @throws VarveError */
   checkCopy(replica: Replica, peer: NodeId): Promise<void>;
   /** Schedules `Replica.pass` for the end of this event-loop turn. */
