@@ -9,7 +9,6 @@ import type { ClientOptions } from '../client/options.js';
 import { resolveClientOptions } from '../client/resolved-options.js';
 import { isTiered, RESTORED, RESTORING } from '../cluster/partition-settings.js';
 import { VarveError } from '../errors/errors.js';
-import { FEATURES, supports } from '../conventions/features.js';
 import { inParallel } from '../concurrency/in-parallel.js';
 import { resolveLogOptions } from '../log/resolved-options.js';
 import { Admin } from '../client/admin/admin.js';
@@ -75,11 +74,7 @@ async function prepare(
   topics: TopicRestoreOptions['topics'],
   clearRetention: boolean,
 ): Promise<string[]> {
-  const { featureLevel, nodes } = await admin.describeCluster();
-  if (!supports(featureLevel, 'topic-restores')) {
-    const message = `a restore into a running cluster needs feature level ${FEATURES['topic-restores']}, and this one is at ${featureLevel}`;
-    throw new VarveError('UNSUPPORTED_VERSION', message);
-  }
+  const { nodes } = await admin.describeCluster();
   const existing = new Map((await listTopics(cluster, [...topics.keys()])).map((each) => [each.name, each.properties]));
   for (const [name, properties] of existing)
     requireSameOrigin(name, properties[RESTORING] ?? properties[RESTORED], topics.get(name)!);

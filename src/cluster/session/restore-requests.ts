@@ -4,7 +4,6 @@
  */
 import type { ControllerState } from '../../controller/controller-state.js';
 import { VarveError } from '../../errors/errors.js';
-import { supports } from '../../conventions/features.js';
 import { validateStored } from '../../log/partition/batch-run.js';
 import { isRaftBatchAt } from '../../record/control-batch.js';
 import { baseOffsetAt, batchSizeAt, stampBatch } from '../../record/record-batch.js';
@@ -43,7 +42,7 @@ export async function restoreLog(
   }
   const { state } = host.controller;
   requireMigration(state, topic, migration);
-  if (!supports(state.begunLevel, 'topic-restores') || !policy.isRestoring() || !policy.hidesControlBatches())
+  if (!policy.isRestoring() || !policy.hidesControlBatches())
     throw new VarveError('INVALID_ARGUMENT', `${name} is not being restored`);
   validateStored(batches, 0, batches.length);
   const isNext = batches.length > 0 && baseOffsetAt(batches, 0) === log.hidden.toDense(log.end);
