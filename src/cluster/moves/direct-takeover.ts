@@ -1,11 +1,12 @@
 /**
- * Direct takeovers (docs/internals/recovery.md). A cluster below feature level 9 cannot store a recovery, and neither can one without a
- * controller. A dead node holds the level back, so an operator must still be able to go on there. The survivor then takes over as the
- * only voter, and an ordinary move adds the others. It refuses acks=all until that is done: see `ReplicaRecovery.awaitsCopies`.
+ * Direct takeovers (docs/internals/recovery.md). A cluster without a controller cannot store a recovery, so the survivor of an internal
+ * log takes over as its only voter, and growth adds the others. This waits for no feature level.
+ *
+ * Below feature level 9, every recovery was a direct takeover, announced by a fence and a move. Stored data may hold one that is
+ * unfinished. Its survivor refuses acks=all until the move is done: see `ReplicaRecovery.awaitsCopies`.
  */
 import { NO_CLIENT } from '../../concurrency/change-origin.js';
 import type { Fence } from '../../controller/fences.js';
-import { supports } from '../../conventions/features.js';
 import { membersOf } from '../../raft/membership.js';
 import { CONTROLLER_TOPIC, isInternalTopic } from '../../conventions/topic-name.js';
 import type { Replica } from '../replica/replica.js';
@@ -14,80 +15,30 @@ import { describeLoss, uncleanRecoveryOf } from '../replica/unclean-recovery.js'
 import type { PartitionStatus, UncleanRecovery } from '../status.js';
 import type { MoveParts } from './parts.js';
 import type { Recoverer } from './recoverer.js';
-import { chooseSuccessors } from './successors.js';
-import { checkIsCalledFor, givesUpAllOthers, refusal, type SurvivorRequest } from './survivor-request.js';
+import { checkIsCalledFor, refusal, type SurvivorRequest } from './survivor-request.js';
 
-/**
- * 1. The controller stores a move to the full number of replicas, so that no crash leaves the partition with one.
- * 2. The controller fences the lost ones. Even the other of two needs that, or it could return and take over too.
- * 3. The replica makes itself the only voter. Other survivors become learners, and keep their logs.
- */
+/** Makes the replica the only voter, if it lacks nothing. Other survivors become learners, and keep their logs. */
 export async function takeOverDirectly(
   recoverer: Recoverer,
   replica: Replica,
   request: SurvivorRequest & { by: 'operator' },
-  hasController: boolean,
 ): Promise<UncleanRecovery> {
   const { parts } = recoverer;
   const { controller, self, event } = parts;
   const { log, name, host, membership } = replica;
-  const place = { topicId: log.topicId, partition: log.partition };
-  const previous = controller.state.fences.epochOf(log);
   const fence = recoverer.fenceOf(replica);
-  const isLossless = holdsEverything(replica, fence);
-  const epoch = Math.max(replica.term, log.lastEpoch, previous) + EPOCH_GAP;
-  /** The facts are checked again after each wait. */
-  const check = (): void => {
-    if (replica.membership.offset !== membership.offset || holdsEverything(replica, fence) !== isLossless)
-      throw refusal(replica, 'the replica has changed: try again');
-    checkIsCalledFor(parts, replica, request.lost);
-  };
-  if (!hasController && !(isLossless && isInternalTopic(log.topic) && fence?.attempt === undefined))
+  if (!holdsEverything(replica, fence) || !isInternalTopic(log.topic) || fence?.attempt !== undefined)
     throw refusal(replica, `the controller has no leader: see "varve partition describe ${CONTROLLER_TOPIC}-0"`);
-  check();
-  if (!isLossless && !request.mayLose) throw refusal(replica, `node ${self.id} may lack acknowledged records`);
-  const hasFences = supports(controller.state.begunLevel, 'fences');
-  if (!isLossless && !hasFences) throw refusal(replica, 'this needs feature level 8: upgrade all nodes first');
+  checkIsCalledFor(parts, replica, request.lost);
 
-  // The internal logs regain their voters by growth.
-  if (!isInternalTopic(log.topic)) {
-    const { former, replicas } = recoverer.goalOf(replica);
-    const preferred = former.map(({ id }) => id);
-    const choice = {
-      ...place,
-      former: preferred,
-      present: [self.id],
-      replicas,
-      preferred,
-      links: parts.areLinked,
-      mayLoseRacks: true,
-      isAble: host.isConnected,
-    };
-    const chosen = chooseSuccessors(controller.state, choice).members.map(({ id }) => id);
-    const to = [...new Set([self.id, ...chosen, ...preferred])].slice(0, replicas);
-    const reason = givesUpAllOthers(parts, request) ? 'operator' : 'recovery';
-    const details = { reason, receivers: to.slice(1), bytes: log.sizeBytes } as const;
-    await controller.submit(
-      { type: 'reassign', ...place, from: [self.id], to, ...(hasFences && { details }) },
-      NO_CLIENT,
-    );
-    // The survivor must know of that move before it leads.
-    await controller.query(Boolean);
-    check();
-  }
-  if (hasController && hasFences) {
-    await controller.submit({ type: 'fence-partition', ...place, epoch, previous }, NO_CLIENT);
-    // The fence has ended all elections, so a replica that lacks nothing goes on even if its partner is back.
-    if (!isLossless || !holdsEverything(replica, fence)) check();
-  }
-  if (replica.term >= epoch) throw refusal(replica, 'the replica has changed: try again');
+  const epoch = Math.max(replica.term, log.lastEpoch, controller.state.fences.epochOf(log)) + EPOCH_GAP;
   const outcome = {
     ...uncleanRecoveryOf(log, { end: log.end, isAlone: false }, epoch + 1),
-    ...(isLossless && { isLossless }),
-  };
+    isLossless: true,
+  } as const;
   const learners = membersOf(membership.configuration).filter(host.isConnected);
   const configuration = { voters: [self], outgoing: [], learners };
-  await replica.recovery.takeOver({ configuration, epoch, term: epoch, lostFrom: isLossless ? undefined : log.end });
+  await replica.recovery.takeOver({ configuration, epoch, term: epoch, lostFrom: undefined });
   event('warn', 'survivor-continued', { partition: name, lost: request.lost, epoch, message: describeLoss(outcome) });
   return outcome;
 }

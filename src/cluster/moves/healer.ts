@@ -176,8 +176,7 @@ export class Healer {
     await Promise.all(movesToStart(plan.moves, facts).map((move) => this.#start(move)));
     // A survivor that refuses reports why, and is asked again after the next survey.
     await inParallel(plan.takeovers ?? [], PARALLEL_TAKEOVERS, async (takeover) => {
-      if (supports(controller.state.begunLevel, 'recovery-attempts'))
-        await this.#ask([{ id: takeover.survivor }], ['take-over', takeover]);
+      await this.#ask([{ id: takeover.survivor }], ['take-over', takeover]);
     });
     for (const node of plan.served) await controller.submit({ type: 'end-share', node, isServed: true }, NO_CLIENT);
   }

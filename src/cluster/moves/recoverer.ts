@@ -5,7 +5,6 @@
 import { NO_CLIENT } from '../../concurrency/change-origin.js';
 import type { Attempt, Fence, RecoveryPlan } from '../../controller/fences.js';
 import { invariant, VarveError } from '../../errors/errors.js';
-import { supports } from '../../conventions/features.js';
 import { includes, sameMember } from '../../raft/membership.js';
 import type { Member, NodeId } from '../../raft/types.js';
 import type { Replica } from '../replica/replica.js';
@@ -129,8 +128,8 @@ export class Recoverer {
   #round(): void {
     const { controller, partitions } = this.parts;
     const involved = new Set<Replica>();
-    const { fences, begunLevel } = controller.state;
-    for (const fence of supports(begunLevel, 'recovery-attempts') ? fences.rows : []) {
+    const { fences } = controller.state;
+    for (const fence of controller.hasBegun ? fences.rows : []) {
       const replica = partitions.find(fence.topicId, fence.partition);
       if (replica === undefined || replica.stopped !== undefined) continue;
       const isPast = replica.log.lastEpoch > fence.epoch && !replica.membership.configuration.isProvisional;

@@ -1,9 +1,8 @@
 /**
  * Decides whether a partition may continue from this node's replica, at the request of an operator or of self-healing, and begins that
- * recovery. recoverer.ts carries it out. Where the controller cannot store a recovery, direct-takeover.ts stands in.
+ * recovery. recoverer.ts carries it out. Without a controller, direct-takeover.ts stands in.
  */
 import { termOfAttempt } from '../../controller/fences.js';
-import { supports } from '../../conventions/features.js';
 import { CONTROLLER_TOPIC } from '../../conventions/topic-name.js';
 import type { Replica } from '../replica/replica.js';
 import { historyOf } from '../replica/takeover.js';
@@ -22,10 +21,11 @@ export async function recoverFromSurvivor(
 ): Promise<UncleanRecovery> {
   const { parts } = recoverer;
   const hasController = replica.log.topic !== CONTROLLER_TOPIC && (await catchUp(parts));
-  if (!hasController || !supports(parts.controller.state.begunLevel, 'recovery-attempts')) {
-    if (request.by === 'healing') throw refusal(replica, 'self-healing needs the controller, at feature level 9');
-    return takeOverDirectly(recoverer, replica, request, hasController);
+  if (!hasController) {
+    if (request.by === 'healing') throw refusal(replica, 'self-healing needs the controller');
+    return takeOverDirectly(recoverer, replica, request);
   }
+  parts.controller.requireBegun();
   await recoverer.begin(replica, {
     mayLose: request.by === 'operator' && request.mayLose,
     mayLoseRacks: request.by === 'operator',
