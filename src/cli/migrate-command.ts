@@ -1,5 +1,6 @@
 /** `varve migrate`: plans, copies, verifies and switches the topics of a cluster that speaks Kafka's protocol. */
 import { Command, Option } from 'commander';
+import { describeCluster } from '../client/admin/topics.js';
 import { ClusterClient } from '../client/cluster-client.js';
 import { resolveClientOptions } from '../client/resolved-options.js';
 import { MIGRATION } from '../cluster/partition-settings.js';
@@ -19,7 +20,7 @@ import { planMigration, shortages } from '../migration/plan.js';
 import { rehearseSwitch } from '../migration/rehearsal.js';
 import { chosen, Source } from '../migration/source.js';
 import { type SwitchOptions, switchTopics } from '../migration/switch.js';
-import { type Clusters, isSwitched, requireLevel, targetTopics } from '../migration/target.js';
+import { type Clusters, isSwitched, targetTopics } from '../migration/target.js';
 import type { OnCompared, Verdict } from '../migration/topic-comparison.js';
 import { verifyTopic } from '../migration/verify.js';
 import { chosenWithHidden } from '../migration/visibility.js';
@@ -140,7 +141,7 @@ async function run(action: Action, patterns: string[], flags: Flags): Promise<vo
   try {
     if (!flags.force) await source.metadata();
     void tellIfNobodyAnswers(flags);
-    await requireLevel(target).catch((error: VarveError) => Promise.reject(explained(error, flags)));
+    await describeCluster(target).catch((error: VarveError) => Promise.reject(explained(error, flags)));
     const { json, lines, hasFailed } = await action(
       { source, target, warn: warner(line) },
       patterns,

@@ -9,13 +9,12 @@
  *   SWITCHED    the sum of the end offsets at the switch
  */
 import { RunWriter } from '../backup/partition-import.js';
-import { describeCluster, listTopics, type TopicChanges, type TopicSummary } from '../client/admin/topics.js';
+import { listTopics, type TopicChanges, type TopicSummary } from '../client/admin/topics.js';
 import type { ClusterClient } from '../client/cluster-client.js';
 import { EARLIEST, LATEST, listOffset } from '../client/list-offset.js';
 import { MIGRATION, RESTORED, RESTORING } from '../cluster/partition-settings.js';
 import { alterCommand } from '../cluster/topic-commands.js';
 import { VarveError } from '../errors/errors.js';
-import { FEATURES, supports } from '../conventions/features.js';
 import { inParallel } from '../concurrency/in-parallel.js';
 import { wholeBatches } from '../kafka-client/kafka-cluster.js';
 import { baseOffsetAt, isControlAt, recordCountAt } from '../record/record-batch.js';
@@ -37,13 +36,6 @@ export interface Clusters {
   readonly source: Source;
   readonly target: ClusterClient;
   warn(text: string): void;
-}
-
-export async function requireLevel(target: ClusterClient): Promise<void> {
-  const { featureLevel } = await describeCluster(target);
-  if (supports(featureLevel, 'migrations')) return;
-  const message = `a migration needs feature level ${FEATURES['migrations']}, and Varve is at ${featureLevel}: finish its upgrade`;
-  throw new VarveError('UNSUPPORTED_VERSION', message);
 }
 
 export async function targetTopics(target: ClusterClient): Promise<Map<string, TopicSummary>> {
