@@ -40,17 +40,15 @@ test('a repair takes the room of the latest request', async () => {
   expect([moves.all[0].reason, ...lacks]).toEqual(['node-gone', '', '', expect.stringContaining('room for 50 MiB')]);
 });
 
-test.each([
-  ['below feature level 8', false, async () => {}],
-  ['without a controller', true, () => Promise.reject(new VarveError('TIMEOUT', 'no leader'))],
-])('%s, a copy keeps its room while it advances, except from a repair', async (_, storesMoves, query) => {
+test('without a controller, a copy keeps its room while it advances, except from a repair', async () => {
+  const query = () => Promise.reject(new VarveError('TIMEOUT', 'no leader'));
   const [moves, log] = [new Moves(), { sizeBytes: 0 }];
   let now = 0;
   const room = new CopyRoom({
     self: { id: 4 },
     environment: { ...systemEnvironment, monotonic: () => now },
     partitions: { find: (topicId) => (topicId === 'a' ? { log } : undefined) },
-    controller: { state: { moves, nodes: [], begunLevel: storesMoves ? 8 : 7 }, query },
+    controller: { state: { moves, nodes: [] }, query },
     store: { freeSpace: async () => ({ freeBytes: (2048 + 150) * MIB - log.sizeBytes, totalBytes: 2 ** 40 }) },
   });
   const ask = (topicId: string) => room.lackOn([4], { topicId, partition: 0, sizeBytes: 100 * MIB });

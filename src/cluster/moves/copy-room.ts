@@ -6,14 +6,13 @@
  * Moves to other nodes on the same disk count in full, since their progress is unknown here. A copy that has begun ignores those of its
  * own priority, which were counted when it began: what they have written since would count twice, and end a copy that fits.
  *
- * Below feature level 8, or without a controller, the table lacks the requests or their sizes. The receiver then also counts the copies
+ * Without a controller, the table lacks the requests or their sizes. The receiver then also counts the copies
  * that it has approved.
  */
 import { lackOfRoom, roomOn } from '../../controller/balance/room.js';
 import { type Place, PRIORITIES, partitionKey } from '../../controller/moves.js';
 import { nodesOnDisk } from '../../controller/colocation.js';
 import { VarveError } from '../../errors/errors.js';
-import { supports } from '../../conventions/features.js';
 import type { NodeId } from '../../raft/types.js';
 import type { Connection } from '../../rpc/connection.js';
 import { type Frame, unpackHeader } from '../../rpc/frame.js';
@@ -86,9 +85,7 @@ export class CopyRoom {
     if (disk === null) return '';
     const [key, at, owed] = [partitionKey(copy), environment.monotonic(), this.#owed(copy, copy.sizeBytes)];
     const incoming = controller.state.moves.all.filter(({ receivers }) => receivers.includes(self.id));
-    const isInTable =
-      (isCurrent && supports(controller.state.begunLevel, 'stored-moves')) ||
-      incoming.some((move) => move.bytes && partitionKey(move) === key);
+    const isInTable = isCurrent || incoming.some((move) => move.bytes && partitionKey(move) === key);
     this.#approved.delete(key);
     let room = roomOn(disk) - (isInTable ? 0 : this.#approvedBytes(at));
     for (const move of incoming) {

@@ -281,9 +281,7 @@ export class Healer {
     };
     const factsOf = (place: NamedPlace, members: readonly StoredMember[], pin: Pin): PartitionFacts => {
       const known = led.get(partitionKey(place)) ?? leaderless(members, directories, sizeOf(place, members));
-      // A leader below feature level 8 gives up every healing move of a partition that is being reassigned.
-      const isReassigned = !supports(state.begunLevel, 'stored-moves') && state.moves.requestOf(place) !== undefined;
-      const isBusy = known.isBusy || isReassigned || state.fences.of(place)?.attempt !== undefined;
+      const isBusy = known.isBusy || state.fences.of(place)?.attempt !== undefined;
       // The only voter of a partition would keep its records after a move.
       const isPinned = pin.kind !== 'none' || known.voters.length === 1;
       const isAsAssigned =

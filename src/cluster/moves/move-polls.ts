@@ -33,8 +33,6 @@ export interface Poll {
   readonly isCurrent: boolean;
   /** False if the partition's request is only in the leader's memory. */
   readonly isStored: boolean;
-  /** Whether the feature level lets the controller store requests. */
-  readonly canStore: boolean;
   /** Whether the wanted members are the committed voters, in that order, and no partial copy is left. */
   readonly isComplete: boolean;
   /** The operator's move that this leader has finished last. */
@@ -64,7 +62,7 @@ export function classifyPoll(poll: Poll): PollCase {
   if (poll.isComplete && !needsEnd && !needsReplacing) return { case: 'done' };
 
   // Row C. A repeated command states the move anew if it has another throttle, or if the controller could store it now.
-  const mayStoreNow = !poll.isStored && isCurrent && poll.canStore;
+  const mayStoreNow = !poll.isStored && isCurrent;
   const isRestated = !isWaiting && (mayStoreNow || request?.bytesPerSecond !== poll.bytesPerSecond);
   if (isStated && !isRestated) return { case: 'running' };
 

@@ -2,7 +2,7 @@
  * Carries out the moves of the partitions that this node leads, whoever wants them. The target is in the controller's table and the
  * progress in the partition's log, so the next leader continues where this one stopped. move-steps.ts decides each step.
  *
- * A request that the controller cannot store, below feature level 8 or without a quorum, is kept in this leader's memory instead.
+ * A request that the controller cannot store, for lack of a quorum, is kept in this leader's memory instead.
  */
 import { NO_CLIENT, type Origin, requireAwaited } from '../../concurrency/change-origin.js';
 import { admit, rateOf } from '../../controller/balance/throttle.js';
@@ -10,7 +10,6 @@ import { MAX_INTERNAL_VOTERS } from '../../controller/records.js';
 import { endOf, isHealing, isManual, type Move, type MoveCommand, Moves, type Place } from '../../controller/moves.js';
 import { nodesOnDisk } from '../../controller/colocation.js';
 import { checkReplicaSet, type Objection } from '../../controller/replica-set.js';
-import { supports } from '../../conventions/features.js';
 import { DISK_RATES } from '../node-options.js';
 import { invariant, VarveError } from '../../errors/errors.js';
 import { BROKER_CONFIG_TOPIC, throttledRate } from '../../conventions/kafka-properties.js';
@@ -159,7 +158,6 @@ export class Mover {
       isWaiting,
       isCurrent,
       isStored,
-      canStore: supports(this.parts.controller.state.begunLevel, 'stored-moves'),
       isComplete: assignment.has(wanted),
       finished: this.#finished.get(replica),
       awaitsCopies: replica.recovery.awaitsCopies,
@@ -226,20 +224,19 @@ export class Mover {
       to: idsOf(wanted),
       details,
     };
-    const storesMoves = supports(controller.state.begunLevel, 'stored-moves');
     let refusal: VarveError | undefined;
     const store = (): Promise<unknown> =>
       controller.submit(command, origin).catch((error: VarveError) => {
         if (origin !== NO_CLIENT && error.code === 'CHANGE_FAILED') refusal = error;
         throw error;
       });
-    const isStored = storesMoves && (await succeeds(this.parts, store(), STORE_MS)) && (await catchUp(this.parts));
+    const isStored = (await succeeds(this.parts, store(), STORE_MS)) && (await catchUp(this.parts));
     // If the controller was unavailable, the move is made without being stored. If it has refused the request as outdated, the move is not
     // made.
     if (refusal !== undefined) throw refusal;
     if (!isStored) await requireAwaited(this.parts.environment, origin);
     this.#forget(log);
-    if (!isStored && (reason === 'operator' || !storesMoves)) this.#unstored.apply(command);
+    if (!isStored && reason === 'operator') this.#unstored.apply(command);
     this.look();
     return isStored;
   }
@@ -470,7 +467,7 @@ export class Mover {
     if (isHealing(move) || isStored) return;
     const command = { type: 'delay-move', topicId, partition, to, obstacle: message } as const;
     if (this.#unstored.requestOf(move) === move) this.#unstored.apply(command);
-    else if (supports(controller.state.begunLevel, 'stored-moves')) await controller.submit(command, NO_CLIENT);
+    else await controller.submit(command, NO_CLIENT);
     copy.stored = obstacle;
   }
 

@@ -364,7 +364,7 @@ export class Cluster {
     const receivers = (nodes ?? []).filter((node) => !from.includes(node));
     const bytes = receivers.length > 0 ? await this.#sizeOf(topic, index) : 0;
     await this.#plane.mover.room.require(receivers, { topic, topicId, partition: index, sizeBytes: bytes });
-    const sized = bytes > 0 && supports(this.#plane.controller.state.begunLevel, 'stored-moves');
+    const sized = bytes > 0;
     const details = { reason: 'reassignment', receivers, bytes } as const;
     const command = {
       type: 'reassign',
