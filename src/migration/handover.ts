@@ -8,11 +8,10 @@
  * Each arrow is a change of the property MIGRATION on the condition that it still has its last value. `open` is one command for all
  * topics, so it fails as a whole once any of them is handed back, or taken over by another switch.
  */
-import { describeCluster, type TopicSummary } from '../client/admin/topics.js';
+import { type TopicSummary } from '../client/admin/topics.js';
 import { COPYING, MIGRATION, RESTORED, RESTORING } from '../cluster/partition-settings.js';
-import { alterationsOf, MAX_ALTERED_TOPICS } from '../controller/commands.js';
+import { MAX_ALTERED_TOPICS } from '../controller/commands.js';
 import { invariant, VarveError } from '../errors/errors.js';
-import { FEATURES, supports } from '../conventions/features.js';
 import { inParallel } from '../concurrency/in-parallel.js';
 import { FrameType } from '../rpc/protocol.js';
 import { expected, Stop } from './failures.js';
@@ -125,7 +124,7 @@ export class Handover {
   /** Opens the topics at the ends that their results name. */
   open(): Promise<void> {
     return this.withAll(async () => {
-      const { target, warn } = this.#clusters;
+      const { target } = this.#clusters;
       const topics = this.#closed.map(({ topic, partitions }) => {
         const { topicId, properties } = this.#copies.get(topic)!;
         invariant(
@@ -141,18 +140,11 @@ export class Handover {
         properties: { [MIGRATION]: null, [SUSPECT]: null, [STOPPED]: null, [RESTORING]: null },
         ifProperties: { [MIGRATION]: this.owner },
       } as const;
-      const isAtomic = supports((await describeCluster(target)).featureLevel, 'atomic-switch');
-      if (!isAtomic && topics.length > 1)
-        warn(
-          `below feature level ${FEATURES['atomic-switch']}, topics are opened one by one: repeat this switch if it is interrupted now`,
-        );
-      for (const each of isAtomic ? [command] : alterationsOf(command))
-        await target.requestAny('the controller', FrameType.Command, [each]).catch(async (error: unknown) => {
-          // The retry of a command that took effect is refused, so one of its topics tells the outcome.
-          const { topicId } = 'topics' in each ? each.topics[0]! : each;
-          const { name } = [...this.#copies.values()].find((copy) => copy.topicId === topicId)!;
-          if (!isSwitched(await targetTopic(target, name))) throw error;
-        });
+      await target.requestAny('the controller', FrameType.Command, [command]).catch(async (error: unknown) => {
+        // The retry of a command that took effect is refused, so one of its topics tells the outcome.
+        const { name } = this.#copies.get(this.#closed[0]!.topic)!;
+        if (!isSwitched(await targetTopic(target, name))) throw error;
+      });
     });
   }
 

@@ -99,14 +99,6 @@ describe('all topics or none', () => {
     expect(await areOpen(names)).toEqual([hasArrived, hasArrived]);
   });
 
-  test('below feature level 9, they are opened one by one, with a warning', async () => {
-    const names = await pair('level8');
-    around(FrameType.DescribeCluster, async (send) => ({ header: (await send()).header.with(2, 8) }));
-    await switchTopics(clusters, names, IMPATIENT);
-    expect(await areOpen(names)).toEqual([true, true]);
-    expect(warnings.at(-1)).toContain('one by one');
-  });
-
   test('the plan names the topics that groups connect, and a switch warns of those that it leaves out', async () => {
     for (const name of ['shop-a', 'shop-b', 'shop-c', 'shop-alone', 'count-sums-changelog']) await topicWith({ name });
     for (const each of ['count shop-a', 'count shop-b', 'mail shop-b', 'mail shop-c', 'lone shop-alone'])

@@ -21,7 +21,12 @@ export const migrationMutants = [
     name: 'topics-open-one-by-one',
     says: 'a switch that is killed leaves some of its topics open',
     file: 'src/migration/handover.ts',
-    changes: [['isAtomic ? [command] : alterationsOf(command)', 'alterationsOf(command)']],
+    changes: [
+      [
+        "await target.requestAny('the controller', FrameType.Command, [command])",
+        "for (const one of topics) await target.requestAny('the controller', FrameType.Command, [{ ...command, topics: [one] }])",
+      ],
+    ],
     killer: switching('wherever the command is killed'),
   },
   {
