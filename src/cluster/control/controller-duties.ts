@@ -13,7 +13,6 @@ import { isLater } from '../../controller/placements.js';
 import type { DiskLocation } from '../../disk/disk-location.js';
 import type { Environment, Timer } from '../../system/environment.js';
 import { VarveError } from '../../errors/errors.js';
-import { supports } from '../../conventions/features.js';
 import { isJoint, isMember, membersOf, sameMembers } from '../../raft/membership.js';
 import type { Member, NodeId } from '../../raft/types.js';
 import type { ConfiguredTopic, ConfiguredTopics } from './configured-topics.js';
@@ -177,8 +176,7 @@ export class ControllerDuties {
   #registration(): ControllerCommand | undefined {
     const { controller, options, self, addresses } = this.#parts;
     const { state } = controller;
-    const location =
-      supports(state.begunLevel, 'disk-locations') && options.rack !== '' ? this.#parts.location : undefined;
+    const location = options.rack !== '' ? this.#parts.location : undefined;
     const node = { ...self, ...addresses.own, rack: options.rack, ...(location && { location }) };
     const known = state.nodes.find(({ id }) => id === self.id);
     return JSON.stringify(known) === JSON.stringify(node) ? undefined : { type: 'register-node', node };
