@@ -6,28 +6,26 @@ import type { ControllerState } from '../../controller/controller-state.js';
 import { MAX_INTERNAL_VOTERS } from '../../controller/records.js';
 import { addReplicas } from '../../controller/placement.js';
 import { checkReplicaSet, type Links } from '../../controller/replica-set.js';
-import { supports } from '../../conventions/features.js';
 import { includes } from '../../raft/membership.js';
 import type { Member } from '../../raft/types.js';
 import { isInternalTopic } from '../../conventions/topic-name.js';
 import type { Replica } from '../replica/replica.js';
 import { candidatesOf, countMissingLinks } from './candidates.js';
+import type { MoveParts } from './parts.js';
 
 /** Whether this is an internal log with more voters than it needs, which no operator has asked for. */
-export function hasSpareVoters(state: ControllerState, { log, membership }: Replica): boolean {
-  if (!isInternalTopic(log.topic) || state.isGrowthSuspended(log.topicId)) return false;
-  return (
-    supports(state.begunLevel, 'few-internal-voters') && membership.configuration.voters.length > MAX_INTERNAL_VOTERS
-  );
+export function hasSpareVoters({ state, hasBegun }: MoveParts['controller'], { log, membership }: Replica): boolean {
+  if (!hasBegun || !isInternalTopic(log.topic) || state.isGrowthSuspended(log.topicId)) return false;
+  return membership.configuration.voters.length > MAX_INTERNAL_VOTERS;
 }
 
 /**
  * Whether an internal log should grow: it has fewer than five voters, the cluster has at least five nodes, and no operator has chosen its
  * voters.
  */
-export function lacksVoters(state: ControllerState, { log, membership }: Replica): boolean {
+export function lacksVoters({ state, hasBegun }: MoveParts['controller'], { log, membership }: Replica): boolean {
   const voters = membership.configuration.voters.map(({ id }) => id);
-  if (!isInternalTopic(log.topic) || !supports(state.begunLevel, 'spread-replicas')) return false;
+  if (!hasBegun || !isInternalTopic(log.topic)) return false;
   if (state.isGrowthSuspended(log.topicId) || state.moves.isChosen(log, voters)) return false;
   return voters.length < MAX_INTERNAL_VOTERS && state.nodes.length >= MAX_INTERNAL_VOTERS;
 }

@@ -112,9 +112,9 @@ export class ReplicaGrowth {
     const { controller, options } = this.#parts;
     const { state } = controller;
     if (!replica.isLeader) return undefined;
-    if (hasSpareVoters(state, replica)) return 'spare-voters';
+    if (hasSpareVoters(controller, replica)) return 'spare-voters';
     const isHealingOn = Boolean(options.healAfterMs) && !state.moves.isHealingPaused;
-    return isHealingOn && lacksVoters(state, replica) ? 'growth' : undefined;
+    return isHealingOn && lacksVoters(controller, replica) ? 'growth' : undefined;
   }
 
   #fiveVotersOf(replica: Replica): Member[] | undefined {
