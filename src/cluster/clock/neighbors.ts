@@ -3,7 +3,6 @@
  * the node's partitions are placed, and not from the size of the cluster.
  */
 import { DEFAULT_REPLICAS, MAX_INTERNAL_VOTERS } from '../../controller/records.js';
-import { supports } from '../../conventions/features.js';
 import type { NodeId } from '../../raft/types.js';
 import { CONTROLLER_TOPIC } from '../../conventions/topic-name.js';
 import type { Partitions } from '../replica/partitions.js';
@@ -41,11 +40,9 @@ export class Neighbors {
     this.#survey = undefined;
   }
 
-  of({ id, peer, supportedLevel }: PeerLink): Closeness {
+  of({ id }: PeerLink): Closeness {
     // In a small cluster, there is little to save.
     if (this.#links.size < MAX_INTERNAL_VOTERS) return 'close';
-    // An earlier release disconnects every peer that sends it no heartbeats.
-    if (peer !== undefined && !supports(supportedLevel, 'few-neighbors')) return 'close';
     if (this.#survey?.replicaCount !== this.#partitions.replicas.length) this.#survey = this.#takeSurvey();
     const { close, hubs } = this.#survey;
     if (close.has(id)) return 'close';

@@ -9,7 +9,6 @@
  * A node tells all its peers when it *doubts* a neighbor. Each then asks that one itself, so nobody is disconnected on hearsay.
  * Silence is counted in ticks, so that a stall of this process is not blamed on a peer.
  */
-import { supports } from '../../conventions/features.js';
 import type { NodeId } from '../../raft/types.js';
 import type { PeerLink } from '../wire/peer-link.js';
 import type { HeartbeatRoll } from './heartbeat-roll.js';
@@ -76,11 +75,10 @@ export class PeerWatch {
     for (const [id, roll] of this.#rolls) {
       const link = links.get(id)!;
       const isClose = neighbors.of(link) === 'close';
-      const news = supports(link.supportedLevel, 'few-neighbors') ? doubted : [];
       const isOverdue = roll.question === 'none' && roll.unansweredFor(now) >= this.#askTicks;
       const isQuestion = isClose || isOverdue || roll.question === 'due';
       const isDue = isClose ? isInterval : isQuestion || roll.owesAnswer || roll.hasChanges;
-      if (isDue || news.length > 0) link.sendHeartbeat(roll.next(isQuestion, news));
+      if (isDue || doubted.length > 0) link.sendHeartbeat(roll.next(isQuestion, doubted));
     }
   }
 

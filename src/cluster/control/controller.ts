@@ -15,7 +15,6 @@ import {
 } from '../../concurrency/change-origin.js';
 import type { ControllerCommand, KnownNodes } from '../../controller/commands.js';
 import type { ControllerState } from '../../controller/controller-state.js';
-import { DEFAULT_REPLICAS } from '../../controller/records.js';
 import { featureOf, isLevelCommand, levelOf } from '../../controller/command-features.js';
 import { guardInternal } from '../../controller/internal-topics.js';
 import { VarveError } from '../../errors/errors.js';
@@ -385,11 +384,6 @@ export class Controller {
     if (unregistered !== undefined) throw starting(unregistered.id, 'is not registered with the controller');
     const joining = unlinked.flat().find(isJoining);
     if (joining !== undefined) throw starting(joining, 'has not reached all other nodes');
-    // If a higher feature level is about to be enabled, wait for it, since placement then gives each node fewer peers to replicate with. A
-    // cluster with at most `DEFAULT_REPLICAS` nodes need not wait, since it has no choice of nodes.
-    const level = this.commonLevel;
-    if (level > begunLevel && supports(level, 'few-neighbors') && known.all.length > DEFAULT_REPLICAS)
-      throw new VarveError('NOT_LEADER', `the cluster is about to begin feature level ${level}: retry`);
     return { ...known, ...(unlinked.length > 0 && { unlinked }) };
   }
 
