@@ -6,7 +6,6 @@
  * Commands are checked before they enter the controller's log, and never in `apply`, so old logs replay as they always did.
  */
 import { VarveError } from '../errors/errors.js';
-import { supports } from '../conventions/features.js';
 import type { ControllerCommand } from './commands.js';
 import type { ControllerState } from './controller-state.js';
 import type { TopicProperties, TopicRecord } from './records.js';
@@ -85,8 +84,7 @@ export function guardInternal(command: ControllerCommand, state: ControllerState
   const topic = 'topicId' in command ? state.topicOf(command.topicId) : undefined;
   if (topic === undefined) return;
   const isOwned = isInternal(topic.name, topic.settings['machine']);
-  const isGrownByOwner =
-    from === 'node' && supports(state.begunLevel, 'growing-coordinators') && KAFKA_COORDINATORS.includes(topic.name);
+  const isGrownByOwner = from === 'node' && KAFKA_COORDINATORS.includes(topic.name);
   if (command.type === 'add-shards' && !(isOwned && (topic.name === SHARD_TOPIC || isGrownByOwner)))
     throw new VarveError('INVALID_TOPIC', `topic "${topic.name}" does not hold the shards of the queues`);
   if (!isOwned) return;

@@ -12,7 +12,7 @@ import type { ControllerCommand } from '../../controller/commands.js';
 import { type Environment, sleep } from '../../system/environment.js';
 import { VarveError } from '../../errors/errors.js';
 import { checkInteger, checkOptionNames } from '../../errors/arguments.js';
-import { type Feature, supports } from '../../conventions/features.js';
+import { type Feature } from '../../conventions/features.js';
 import type { Member } from '../../raft/types.js';
 import { retry, timeoutError } from '../../concurrency/retry.js';
 import { type AssignReplicasReplyHeader, FrameType } from '../../rpc/protocol.js';
@@ -213,7 +213,7 @@ export class Cluster {
         onEvent,
       },
       topic,
-      (found, nodes) => (supports(this.begunLevel, 'growing-coordinators') ? rule(found, nodes) : undefined),
+      rule,
     );
   }
 
@@ -238,11 +238,6 @@ export class Cluster {
   /** Whether this node has left replication until its restart, because its disk has failed. @internal */
   get hasDiskFailed(): boolean {
     return this.#host.hasDiskFailed();
-  }
-
-  /** Kept for programs written against 0.5.0. Ask `begunLevel` instead. @internal */
-  get hasBegunLevel9(): boolean {
-    return supports(this.begunLevel, 'growing-coordinators');
   }
 
   /** Changes settings and properties; null removes one. @throws VarveError UNKNOWN_TOPIC, INVALID_ARGUMENT, UNSUPPORTED_VERSION, TIMEOUT */

@@ -2,7 +2,6 @@
  * The internal topic of a coordinator. Each of its partitions is a state machine, a key (a group id or a transactional id) belongs
  * to one of them (homes.ts), and that partition's leader is the key's coordinator.
  */
-import { supports } from '../../../conventions/features.js';
 import {
   type AnyStateMachine,
   ensureInternalTopic,
@@ -208,8 +207,7 @@ export class CoordinatorTopic<Machine extends CoordinatorMachine> {
 
   async #create(): Promise<void> {
     const { name, machine } = this.#spec;
-    const { begunLevel, view } = this.#node.cluster;
-    const partitions = supports(begunLevel, 'growing-coordinators') ? countFor(view.nodes.length) : MIN_PARTITIONS;
+    const partitions = countFor(this.#node.cluster.view.nodes.length);
     const topic = {
       machine,
       partitions,
