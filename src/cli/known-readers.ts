@@ -1,10 +1,9 @@
 /** Finds the consumer groups and tables that a recovery may affect. The cluster is broken at that time, so the answer may be partial. */
 import { listGroups, offsetsOf } from '../client/admin/group-offsets.js';
-import { describeCluster, listTopics } from '../client/admin/topics.js';
+import { listTopics } from '../client/admin/topics.js';
 import { ClusterClient } from '../client/cluster-client.js';
 import { resolveClientOptions } from '../client/resolved-options.js';
 import { VarveError } from '../errors/errors.js';
-import { supports } from '../conventions/features.js';
 import { inParallel } from '../concurrency/in-parallel.js';
 import { TABLE_MACHINE } from '../conventions/topic-name.js';
 import type { BrokerFlags } from './broker-command.js';
@@ -26,13 +25,6 @@ export async function askReaders(flags: BrokerFlags): Promise<KnownReaders> {
     for (const { name, settings } of await listTopics(cluster))
       if (settings.machine === TABLE_MACHINE) known.tables.push(name);
   };
-  const findLevels = async (): Promise<void> => {
-    const { featureLevel, nodes } = await describeCluster(cluster);
-    known.skipsRevisions = supports(featureLevel, 'revision-jumps');
-    known.hasOlderNode = nodes.some(
-      ({ isUp, supportedFeatureLevel = featureLevel }) => isUp && !supports(supportedFeatureLevel, 'revision-jumps'),
-    );
-  };
   const findGroups = async (): Promise<void> =>
     inParallel(await listGroups(cluster), PARALLEL_GROUPS, async (group) => {
       const offsets = await offsetsOf(cluster, group).catch(noteFailure);
@@ -40,7 +32,7 @@ export async function askReaders(flags: BrokerFlags): Promise<KnownReaders> {
     });
   const timer = cluster.environment.after(SEARCH_MS, () => void cluster.close());
   try {
-    await Promise.all([findTables, findLevels, findGroups].map((find) => find().catch(noteFailure)));
+    await Promise.all([findTables, findGroups].map((find) => find().catch(noteFailure)));
   } finally {
     cluster.environment.cancel(timer);
     await cluster.close();

@@ -6,7 +6,6 @@ import { CONTROLLER_LOG, POSITIONS_LOG } from '../cluster/node-options.js';
 import { ControllerState } from '../controller/controller-state.js';
 import { NATIVE_PROTOCOL, PositionState } from '../controller/position-state.js';
 import { VarveError } from '../errors/errors.js';
-import { supports } from '../conventions/features.js';
 import type { Log } from '../log/log.js';
 import { ShareMachine } from '../share/share-machine.js';
 import { TABLE_MACHINE } from '../conventions/topic-name.js';
@@ -35,7 +34,6 @@ export async function storedReaders(dataDirectory: string): Promise<KnownReaders
   try {
     const node = new OfflineNode(store, dataDirectory);
     const state = await node.withLog(node.nameOf(CONTROLLER_LOG), {}, (log) => replay(log, new ControllerState()));
-    known.skipsRevisions = supports(state.begunLevel, 'revision-jumps');
     await node.withLog(node.nameOf(POSITIONS_LOG), {}, (log) => collect(log, nativeOffsets));
     for (const { name, topicId, settings, partitions } of state.topics.values()) {
       if (settings['machine'] === TABLE_MACHINE) known.tables.push(name);

@@ -1,8 +1,6 @@
 /** Decides which logs skip offsets after an accepted loss (record/loss-gap.ts). */
 import type { ControllerState } from '../controller/controller-state.js';
 import { isInternal } from '../controller/internal-topics.js';
-import { supports } from '../conventions/features.js';
-import { TABLE_MACHINE } from '../conventions/topic-name.js';
 import { RESTORING } from './partition-settings.js';
 
 export function skipsLostOffsets(state: ControllerState, topicId: string): boolean {
@@ -10,7 +8,5 @@ export function skipsLostOffsets(state: ControllerState, topicId: string): boole
   // No client keeps a position in the cluster's own logs.
   if (topic === undefined || isInternal(topic.name, topic.settings['machine'])) return false;
   // A restore or a migration resumes at the log's end, and copies the lost records again to the same offsets.
-  if (topic.properties?.[RESTORING] !== undefined) return false;
-  // The gap changes a table's revision. An older node would pass over it, and then differ from the other replicas.
-  return topic.settings['machine'] !== TABLE_MACHINE || supports(state.begunLevel, 'revision-jumps');
+  return topic.properties?.[RESTORING] === undefined;
 }

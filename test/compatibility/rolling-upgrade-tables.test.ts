@@ -2,7 +2,6 @@
 import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { freePorts } from '../../harness/free-ports.js';
-import { askReaders } from '../../src/cli/known-readers.js';
 import { SMALL_STORE } from '../store/small-store.js';
 import { codeOf, keysOf, MIB, put } from '../table/tables.js';
 import { temporaryDirectory } from '../temporary-directory.js';
@@ -85,7 +84,6 @@ test('a table works throughout a rolling upgrade', { ...onRequest('UPGRADE'), ti
       ]);
     // This compares the replicas' answers first.
     await nodes[leader].machine('kv', 0).local.snapshot();
-    expect(await askReaders({ broker: brokers })).toMatchObject({ skipsRevisions: true, hasOlderNode: false });
   };
 
   await exercise(1);

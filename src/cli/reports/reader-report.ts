@@ -11,10 +11,6 @@ export interface KnownReaders {
   readonly tables: string[];
   /** False if some groups or tables could not be read. */
   isComplete: boolean;
-  /** True if the cluster is known to be at feature level 9, from which a table's revisions skip those of its lost writes. */
-  skipsRevisions?: boolean;
-  /** True if a running node is of a release that leaves no gap in the offsets. */
-  hasOlderNode?: boolean;
 }
 
 /** A partition whose records from `lostFrom` on may be lost. */
@@ -43,23 +39,16 @@ export function readerLines(losses: readonly Loss[], known: KnownReaders): strin
     const readers = groups.map(
       ({ protocol, name, offset }) => `${protocol} group ${quoted(name)} at offset ${offset}${remarkOn(offset, loss)}`,
     );
-    if (isTable) readers.push(remarkOnTable(known));
+    if (isTable)
+      readers.push('the watches of this table fail with OFFSET_OUT_OF_RANGE, and must read their keys again');
     return readers.map((reader) => `  ${loss.topic}-${loss.partition}: ${reader}`);
   });
   if (!known.isComplete) lines.push('  some groups could not be read: see "varve group list" after the recovery');
   return [
     lines.length === 0 ? 'Affected readers: no group or table is known.' : 'Affected readers:',
     ...lines,
-    known.hasOlderNode
-      ? 'Nodes before 0.5.0 give the offsets of lost records to new ones: run "varve group reset" for groups that have read further.'
-      : `New offsets in your topics begin ${LOSS_GAP.toLocaleString('en-US')} higher, so that their consumers skip no new record.`,
+    `New offsets in your topics begin ${LOSS_GAP.toLocaleString('en-US')} higher, so that their consumers skip no new record.`,
   ];
-}
-
-function remarkOnTable({ skipsRevisions }: KnownReaders): string {
-  return skipsRevisions
-    ? 'the watches of this table fail with OFFSET_OUT_OF_RANGE, and must read their keys again'
-    : 'below feature level 9, this table uses the revisions of lost writes again: restart its watches, and discard stored revisions';
 }
 
 function remarkOn(offset: number, { lostFrom }: Loss): string {
