@@ -1,7 +1,6 @@
 /** Relays an administrator's requests to the group stores of this node's brokers. */
 import type { Origin } from '../../concurrency/change-origin.js';
 import { VarveError } from '../../errors/errors.js';
-import { supports } from '../../conventions/features.js';
 import { unpackHeader } from '../../rpc/frame.js';
 import { pageOf, readPlace, rowPlace } from '../../rpc/pages.js';
 import type { BrokerGroupsReplyHeader } from '../../rpc/protocol.js';
@@ -49,8 +48,7 @@ export async function serveBrokerGroups(
       await controller.query(() => {});
       for (const { topic } of offsets) requireMigration(controller.state, topic, migration);
     }
-    // An older coordinator would show the mark to consumers.
-    const isCopied = migration !== undefined && supports(controller.state.begunLevel, 'rewound-groups');
+    const isCopied = migration !== undefined;
     await store.commit(group, isCopied ? offsets.map((each) => ({ ...each, isCopied })) : offsets, origin);
   } else {
     throw malformed();
