@@ -177,9 +177,8 @@ export class Broker {
     if (this.#hasFences && (await this.ask('connectionOf', key)) !== connection) throw takenOver();
   }
 
-  /** Records whether a session has no subscription, and so no queue. @returns false if not all nodes are upgraded */
+  /** Records whether a session has no subscription, and so no queue. */
   async setBare({ key }: Client, { session, connection }: Connected, isBare: boolean): Promise<boolean> {
-    if (!supports(this.node.cluster.view.featureLevel, 'mqtt-bare-sessions')) return false;
     const command = ['bare', key, session, isBare] as const;
     return this.#write(this.#hasFences ? [...command, connection] : command);
   }
