@@ -373,10 +373,9 @@ export class Controller {
    */
   #nodesToPlaceOn(): KnownNodes {
     const { areLinked, isJoining } = this.#parts;
-    const { nodes, begunLevel } = this.state;
+    const { nodes } = this.state;
     const known = this.#nodes();
-    const knowsLinks = supports(begunLevel, 'spread-replicas');
-    const unlinked = knowsLinks ? pairsOf(known.up).filter(([a, b]) => areLinked(a, b) !== true) : [];
+    const unlinked = pairsOf(known.up).filter(([a, b]) => areLinked(a, b) !== true);
     const starting = (node: NodeId, what: string): VarveError =>
       new VarveError('NOT_LEADER', `node ${node} has just started and ${what} yet: retry`);
     // An unregistered node may have a new disk, and replicas would be placed on its old one.

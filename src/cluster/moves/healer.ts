@@ -19,7 +19,6 @@ import type { DiskSpace } from '../../controller/balance/room.js';
 import { type HealingMove, isHealing, type NamedPlace, partitionKey } from '../../controller/moves.js';
 import { nodesOnDisk } from '../../controller/colocation.js';
 import { VarveError } from '../../errors/errors.js';
-import { supports } from '../../conventions/features.js';
 import { inParallel } from '../../concurrency/in-parallel.js';
 import type { HealingDescription, HealingMoveDescription } from '../healing.js';
 import { type PartitionReport, reportPartitions } from './led-partitions.js';
@@ -289,7 +288,7 @@ export class Healer {
         pin.voters.length === known.voters.length &&
         pin.voters.every(([id]) => known.voters.includes(id));
       const isChosen = isAsAssigned || state.moves.isChosen(place, known.voters);
-      const maySpread = supports(state.begunLevel, 'spread-replicas') && pin.kind !== 'run-by-program' && !isChosen;
+      const maySpread = pin.kind !== 'run-by-program' && !isChosen;
       return { ...place, ...known, isBusy, isPinned, maySpread };
     };
     const partitions = this.#parts.internal.map(({ log: { topic, topicId, partition }, membership }) => {
