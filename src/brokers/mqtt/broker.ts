@@ -1,5 +1,4 @@
 /** What the MQTT connections of a node share: the replicated state, the exchanges, and the queues of sessions. */
-import { supports } from '../../conventions/features.js';
 import {
   type Channel,
   ensureInternalTopic,
@@ -169,18 +168,17 @@ export class Broker {
    * @throws MqttError if this connection has been taken over too
    */
   async fencePredecessor({ key }: Client, { connection, evicted }: Connected): Promise<void> {
-    if (evicted !== undefined && this.#hasFences) await this.#write(['fence', key, connection]);
+    if (evicted !== undefined) await this.#write(['fence', key, connection]);
   }
 
   /** @throws MqttError if the connection has been taken over */
   async requireCurrent({ key }: Client, { connection }: Connected): Promise<void> {
-    if (this.#hasFences && (await this.ask('connectionOf', key)) !== connection) throw takenOver();
+    if ((await this.ask('connectionOf', key)) !== connection) throw takenOver();
   }
 
   /** Records whether a session has no subscription, and so no queue. */
-  async setBare({ key }: Client, { session, connection }: Connected, isBare: boolean): Promise<boolean> {
-    const command = ['bare', key, session, isBare] as const;
-    return this.#write(this.#hasFences ? [...command, connection] : command);
+  setBare({ key }: Client, { session, connection }: Connected, isBare: boolean): Promise<boolean> {
+    return this.#write(['bare', key, session, isBare, connection]);
   }
 
   /** Resolves with true once the wills of a client's earlier connections are published, or with false if it is closed before. */
@@ -199,8 +197,7 @@ export class Broker {
    * then need not lock them out
    */
   async leave([client, connection]: Writer, expiryMs: number, sendsWill: boolean, isReleased: boolean): Promise<void> {
-    const command = ['disconnect', client, connection, expiryMs, sendsWill] as const;
-    await this.submit(this.#hasFences ? [...command, isReleased] : command).catch(() => {});
+    await this.submit(['disconnect', client, connection, expiryMs, sendsWill, isReleased]).catch(() => {});
     this.#members.delete(connection);
   }
 
@@ -214,8 +211,7 @@ export class Broker {
     if (packet !== undefined && packet.length > MAX_RETAINED_PACKET_BYTES) return false;
     const ttlMs = 1000 * (message.properties.messageExpiryInterval ?? Infinity);
     const key = `${vhost}\0${message.topic}`;
-    const command = ['retain', key, packet, ttlMs, this.maxRetainedBytes, isWill ? writer[0] : undefined] as const;
-    return this.#write(this.#hasFences ? [...command, writer] : command);
+    return this.#write(['retain', key, packet, ttlMs, this.maxRetainedBytes, isWill ? writer[0] : undefined, writer]);
   }
 
   /** Routes a message to queues. Call it while the topology is current. @returns a promise only if `pace` returned one */
@@ -235,10 +231,6 @@ export class Broker {
       routed.map(({ queues, message }) => this.engine.publish(queues, message, { skipDeleted: true })),
     );
     return results.includes(false) ? Reason.quotaExceeded : Reason.success;
-  }
-
-  get #hasFences(): boolean {
-    return supports(this.node.cluster.view.featureLevel, 'connection-fences');
   }
 
   /** @throws MqttError if the command's connection has been replaced */
@@ -263,8 +255,7 @@ export class Broker {
         await this.submit(['published', client.key, 0]);
         return undefined;
       }
-      const command = ['connect', client.key, isClean, expiryMs, will, client.claimOf(isClean)] as const;
-      const answer = this.submit(this.#hasFences ? [...command, knownStamp] : command);
+      const answer = this.submit(['connect', client.key, isClean, expiryMs, will, client.claimOf(isClean), knownStamp]);
       const session = this.#session;
       const result = (await answer) as Connected | false | 'owned' | number;
       if (result === false || result === 'owned') return result;
