@@ -1,9 +1,8 @@
 /**
  * Sends a client's administrative changes. All attempts at one change carry the same `ChangeId` (concurrency/change-origin.ts), as JSON in
- * the frame's body. The id is not sent to a node below feature level 11.
+ * the frame's body.
  */
 import { ChangeNumbers } from '../concurrency/change-numbers.js';
-import { supports } from '../conventions/features.js';
 import { VarveError } from '../errors/errors.js';
 import type { Reply } from '../rpc/connection.js';
 import { FrameType } from '../rpc/protocol.js';
@@ -32,12 +31,10 @@ export class ChangeSender {
       const send: Send = async (link, header, timeoutMs) => {
         const deadline = monotonic() + timeoutMs;
         const leftMs = (): number => Math.max(1, deadline - monotonic());
-        // Wait for the connection, since only its handshake tells whether the node's feature level supports change identities.
         if (!link.isOpen && !(await link.opensWithin(timeoutMs)))
           throw new VarveError('CONNECTION_LOST', `${link.address} has not answered yet`);
-        const isIdentified = supports(link.featureLevel, 'change-identities');
-        if (isIdentified) identity ??= [Buffer.from(JSON.stringify(idAt(await timeOf(link, leftMs()))))];
-        return link.request(type, header, leftMs(), isIdentified ? identity : undefined).catch((error: VarveError) => {
+        identity ??= [Buffer.from(JSON.stringify(idAt(await timeOf(link, leftMs()))))];
+        return link.request(type, header, leftMs(), identity).catch((error: VarveError) => {
           if (error.code === 'TIMEOUT' || error.code === 'OUTCOME_UNKNOWN') withdrawals.push(withdrawalOn(link));
           throw error;
         });
@@ -46,8 +43,7 @@ export class ChangeSender {
         return await attempts(send);
       } finally {
         // Closing a connection tells a node that still holds an unanswered attempt to drop it. This is needed even after a success, since
-        // no log may have stored the identity that would stop a repeat: the cluster's feature level may be too low, or the change may have
-        // needed no entry.
+        // no log may have stored the identity that would stop a repeat: the change may have needed no entry.
         for (const withdraw of withdrawals) withdraw();
       }
     });

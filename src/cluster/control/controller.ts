@@ -237,8 +237,7 @@ export class Controller {
   }
 
   #take(command: ControllerCommand, changeId: ChangeId | undefined): Promise<number | null> {
-    const isReadable = supports(this.state.begunLevel, 'change-identities');
-    return askMachine(this.machine, () => this.#judge(command, isReadable ? changeId : undefined));
+    return askMachine(this.machine, () => this.#judge(command, changeId));
   }
 
   async #judge(command: ControllerCommand, changeId: ChangeId | undefined): Promise<number | null> {

@@ -34,7 +34,6 @@ import {
   type StatusReplyHeader,
 } from '../../rpc/protocol.js';
 import { NO_CLIENT, type Origin, requireAwaited } from '../../concurrency/change-origin.js';
-import { supports } from '../../conventions/features.js';
 import { Pacer } from '../../concurrency/scheduler.js';
 import { SerialQueue } from '../../concurrency/serial-queue.js';
 import { CONTROLLER_TOPIC, POSITIONS_TOPIC } from '../../conventions/topic-name.js';
@@ -487,10 +486,9 @@ export class ClientSession {
   }
 
   async #changePositions(command: PositionsCommand, origin: Origin): Promise<PositionAnswer[]> {
-    const { positions, controller, environment } = this.#host;
+    const { positions, environment } = this.#host;
     await requireAwaited(environment, origin);
-    const changeId = supports(controller.state.begunLevel, 'change-identities') ? origin.changeId : undefined;
-    return askMachine(positions, () => positions.submitChange(command, changeId));
+    return askMachine(positions, () => positions.submitChange(command, origin.changeId));
   }
 
   #metadata(frame: Frame): void {
