@@ -74,11 +74,18 @@ export class BackupCuts {
 
   #answer(request: Request, from: NodeId): unknown {
     if (request?.[0] === 'cut') return this.#cut(request[1]);
-    if (request?.[0] === 'identity') return this.#host.controller.query(({ identity }) => identity);
+    if (request?.[0] === 'identity') return this.#identity();
     if (from === 0) throw new VarveError('INVALID_ARGUMENT', 'a client can only ask for a whole cut');
     if (request[0] === 'survey') return this.#led().map(keyOf);
     if (request[0] === 'ends') return this.#ends(new Set(request[1]));
     return request[0] === 'hold' ? this.#beginHold(request[1]) : this.#release(request[1]);
+  }
+
+  async #identity(): Promise<string> {
+    const { controller } = this.#host;
+    await controller.query(() => {});
+    controller.requireBegun();
+    return controller.state.identity;
   }
 
   /** Makes one attempt at a consistent cut of all logs. @throws VarveError NOT_LEADER, TIMEOUT, OVERLOADED, CONNECTION_LOST: retriable */
