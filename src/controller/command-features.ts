@@ -1,12 +1,8 @@
 /** The feature that each controller command needs, and the commands and snapshot fields by which a feature level begins. */
 import { FEATURES, type Feature } from '../conventions/features.js';
-import { isLongTopic, TABLE_MACHINE } from '../conventions/topic-name.js';
 import type { ControllerCommand } from './commands.js';
 
-/**
- * The feature levels that the controller enables by itself, once every node supports them. Lower ones are enabled when a command first
- * needs them.
- */
+/** The feature levels that the controller's state records. The controller begins each once every node supports it. */
 const AUTOMATIC_LEVELS = [5, 6, 7, 8, 9, 10, 11, 12, 13] as const;
 type AutomaticLevel = (typeof AUTOMATIC_LEVELS)[number];
 
@@ -20,68 +16,68 @@ export type BegunLevels = { readonly [Level in AutomaticLevel as `hasBegunLevel$
 
 /** A new command does not compile until it is listed here, with a feature of the newest level: see CONTRIBUTING.md. */
 const COMMAND_FEATURES: Readonly<Record<Exclude<ControllerCommand, LevelCommand>['type'], Feature>> = {
-  'register-node': 'dynamic-topics',
-  'create-topic': 'dynamic-topics',
-  'adopt-topic': 'dynamic-topics',
-  'delete-topic': 'dynamic-topics',
-  'alter-topic': 'dynamic-topics',
-  'add-partitions': 'dynamic-topics',
-  'allocate-producer-ids': 'producer-ids',
-  'add-node': 'membership-changes',
-  'remove-node': 'membership-changes',
-  'place-replicas': 'membership-changes',
-  advertise: 'advertised-addresses',
-  'suspend-growth': 'replica-growth',
-  'protect-machine': 'state-machines',
-  reassign: 'reassignments',
-  'end-reassignment': 'reassignments',
-  'change-access': 'stored-access',
-  'add-shards': 'added-shards',
-  'begin-tier': 'tiered-topics',
-  'change-quotas': 'quotas',
-  'alter-topic-defaults': 'topic-defaults',
-  'record-store': 'store-claims',
-  'claim-store': 'store-claims',
-  'start-healing': 'self-healing',
-  'end-healing': 'self-healing',
-  'pause-healing': 'self-healing',
-  'end-share': 'self-healing',
-  'delay-move': 'stored-moves',
-  'fence-partition': 'fences',
-  'confirm-recovery': 'recovery-attempts',
-  'alter-topics': 'atomic-switch',
+  'register-node': 'base',
+  'create-topic': 'base',
+  'adopt-topic': 'base',
+  'delete-topic': 'base',
+  'alter-topic': 'base',
+  'add-partitions': 'base',
+  'allocate-producer-ids': 'base',
+  'add-node': 'base',
+  'remove-node': 'base',
+  'place-replicas': 'base',
+  advertise: 'base',
+  'suspend-growth': 'base',
+  'protect-machine': 'base',
+  reassign: 'base',
+  'end-reassignment': 'base',
+  'change-access': 'base',
+  'add-shards': 'base',
+  'begin-tier': 'base',
+  'change-quotas': 'base',
+  'alter-topic-defaults': 'base',
+  'record-store': 'base',
+  'claim-store': 'base',
+  'start-healing': 'base',
+  'end-healing': 'base',
+  'pause-healing': 'base',
+  'end-share': 'base',
+  'delay-move': 'base',
+  'fence-partition': 'base',
+  'confirm-recovery': 'base',
+  'alter-topics': 'base',
 };
 
 /** cluster/partition-settings.ts does not compile until every topic setting is listed here. */
 export const TOPIC_SETTING_FEATURES = {
-  flush: 'dynamic-topics',
-  segmentBytes: 'dynamic-topics',
-  segmentMs: 'dynamic-topics',
-  segmentJitterMs: 'dynamic-topics',
-  retentionMs: 'dynamic-topics',
-  retentionBytes: 'dynamic-topics',
-  indexIntervalBytes: 'dynamic-topics',
-  maxBatchBytes: 'dynamic-topics',
-  producerIdExpirationMs: 'dynamic-topics',
-  cleanup: 'dynamic-topics',
-  minCleanableDirtyRatio: 'dynamic-topics',
-  minCompactionLagMs: 'dynamic-topics',
-  deleteRetentionMs: 'dynamic-topics',
-  maxCompactionLagMs: 'topic-properties',
-  offsets: 'topic-properties',
-  minInSyncReplicas: 'topic-properties',
-  targetReplicas: 'topic-properties',
-  machine: 'topic-properties',
-  uncleanRecovery: 'topic-properties',
-  localRetentionMs: 'tiered-topics',
-  localRetentionBytes: 'tiered-topics',
-  compression: 'tiered-topics',
+  flush: 'base',
+  segmentBytes: 'base',
+  segmentMs: 'base',
+  segmentJitterMs: 'base',
+  retentionMs: 'base',
+  retentionBytes: 'base',
+  indexIntervalBytes: 'base',
+  maxBatchBytes: 'base',
+  producerIdExpirationMs: 'base',
+  cleanup: 'base',
+  minCleanableDirtyRatio: 'base',
+  minCompactionLagMs: 'base',
+  deleteRetentionMs: 'base',
+  maxCompactionLagMs: 'base',
+  offsets: 'base',
+  minInSyncReplicas: 'base',
+  targetReplicas: 'base',
+  machine: 'base',
+  uncleanRecovery: 'base',
+  localRetentionMs: 'base',
+  localRetentionBytes: 'base',
+  compression: 'base',
 } as const satisfies Record<string, Feature>;
 
 /** A name that is no setting needs no feature, since the command's check refuses it. */
-export function featureOfSetting(name: string): Feature {
+function featureOfSetting(name: string): Feature {
   const features: Readonly<Record<string, Feature>> = TOPIC_SETTING_FEATURES;
-  return Object.hasOwn(features, name) ? features[name]! : 'dynamic-topics';
+  return Object.hasOwn(features, name) ? features[name]! : 'base';
 }
 
 export function isLevelCommand(command: ControllerCommand): command is LevelCommand {
@@ -89,36 +85,24 @@ export function isLevelCommand(command: ControllerCommand): command is LevelComm
 }
 
 /** The newest of the features that a command uses, by its type or by its fields. */
-export function featureOf(command: ControllerCommand): Feature {
-  const settings = 'settings' in command ? command.settings : {};
-  const used: Feature[] = [isLevelCommand(command) ? 'dynamic-topics' : COMMAND_FEATURES[command.type]];
-  if ('name' in command && isLongTopic(command.name)) used.push('long-topic-names');
-  if ('properties' in command || 'assignments' in command) used.push('topic-properties');
-  for (const [name, value] of Object.entries(settings)) {
-    // From level 4 on, a node ignores the removal of a setting that it does not know.
-    if (value !== null || featureOfSetting(name) === 'topic-properties') used.push(featureOfSetting(name));
-  }
-  if ('details' in command) used.push('stored-moves');
-  if ('ifProperties' in command) used.push('migrations');
-  if (settings['machine'] === TABLE_MACHINE) used.push('tables');
-  if ('recovery' in command) used.push('recovery-attempts');
-  if ('reason' in command && command.reason === 'crowded') used.push('spread-replicas');
+function featureOf(command: Exclude<ControllerCommand, LevelCommand>): Feature {
+  const settings = 'settings' in command ? Object.keys(command.settings) : [];
+  const used = [COMMAND_FEATURES[command.type], ...settings.map(featureOfSetting)];
   return used.reduce((newest, feature) => (FEATURES[feature] > FEATURES[newest] ? feature : newest));
 }
 
 /** The lowest feature level that supports a command. */
 export function levelOf(command: ControllerCommand): number {
-  return AUTOMATIC_LEVELS.find((level) => command.type === `begin-level-${level}`) ?? FEATURES[featureOf(command)];
+  if (!isLevelCommand(command)) return FEATURES[featureOf(command)];
+  return AUTOMATIC_LEVELS.find((level) => command.type === `begin-level-${level}`)!;
 }
 
 /** The commands that take a cluster from the level that has begun to the one that all nodes support, in order. */
 export function levelCommands(begunLevel: number, commonLevel: number, identity: string): LevelCommand[] {
-  const due = AUTOMATIC_LEVELS.filter((level) => level > begunLevel && level <= commonLevel);
-  // In every release, the commands for levels 6 and 7 also enable the levels below, so those need no command of their own. In releases
-  // 0.4.0 and 0.5.0, the command for a higher level enables only that level, so no level from 7 on is skipped.
-  return due
-    .filter((level) => level >= Math.min(commonLevel, 7))
-    .map((level) => (level === 7 ? { type: 'begin-level-7', identity } : { type: `begin-level-${level}` }));
+  // The command for level 7 also begins the levels below. Each later level gets its own command, as in every earlier release.
+  return AUTOMATIC_LEVELS.filter((level) => level >= 7 && level > begunLevel && level <= commonLevel).map((level) =>
+    level === 7 ? { type: 'begin-level-7', identity } : { type: `begin-level-${level}` },
+  );
 }
 
 export function storedLevels(begunLevel: number): Required<BegunLevels> {

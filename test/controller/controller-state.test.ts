@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest';
-import { levelOf } from '../../src/controller/command-features.js';
 import type { ControllerAnswer, ControllerCommand, KnownNodes } from '../../src/controller/commands.js';
 import { ControllerState } from '../../src/controller/controller-state.js';
 import type { TopicRecord } from '../../src/controller/records.js';
@@ -92,7 +91,6 @@ test('one command alters all its topics or none', () => {
   expect(all()).toEqual([{ owner: 'x' }, { owner: 'x' }, { owner: 'y' }]);
   expect(state.apply(release('a', 'b'))).toBeNull();
   expect(all()).toEqual([{ name: 'a' }, { name: 'b' }, { owner: 'y' }]);
-  expect(levelOf(release('a'))).toBe(9);
 });
 
 test('a recreated topic is a different topic, and the old one is recorded as deleted', () => {

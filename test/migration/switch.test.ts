@@ -3,7 +3,6 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { OffsetFetch } from '../../src/brokers/kafka/protocol/apis/groups.js';
 import { Errors } from '../../src/brokers/kafka/protocol/errors.js';
 import { askBroker } from '../../src/client/admin/group-offsets.js';
-import { levelOf } from '../../src/controller/command-features.js';
 import { VarveError } from '../../src/errors/errors.js';
 import { switchTopics } from '../../src/migration/switch.js';
 import { alterCopy, isSwitched, openWriter, targetTopic } from '../../src/migration/target.js';
@@ -263,7 +262,6 @@ describe('switch', () => {
     wake!();
     expect(await hanging).toMatchObject([{ isOpen: true }]);
     expect(await partition.append(batch('b=1'))).toMatchObject({ baseOffset: 1 });
-    expect(levelOf({ type: 'alter-topic', topicId: '', settings: {}, ifProperties: {} })).toBe(8);
   });
 
   test('with --force says how far each partition got, aborts open transactions, and leaves no group beyond the end', async () => {

@@ -15,10 +15,10 @@ import {
 } from '../../concurrency/change-origin.js';
 import type { ControllerCommand, KnownNodes } from '../../controller/commands.js';
 import type { ControllerState } from '../../controller/controller-state.js';
-import { featureOf, isLevelCommand, levelOf } from '../../controller/command-features.js';
+import { isLevelCommand, levelOf } from '../../controller/command-features.js';
 import { guardInternal } from '../../controller/internal-topics.js';
 import { VarveError } from '../../errors/errors.js';
-import { type Feature, FEATURES, MINIMUM_LEVEL, supports } from '../../conventions/features.js';
+import { type Feature, MINIMUM_LEVEL, supports } from '../../conventions/features.js';
 import { resolveLogOptions } from '../../log/resolved-options.js';
 import type { RunningMachine } from '../../machine/running-machine.js';
 import { includes } from '../../raft/membership.js';
@@ -40,21 +40,6 @@ import type { FeatureHold } from './feature-hold.js';
 import { staticTopicId } from './topic-id.js';
 
 const ANSWER_TIMEOUT_MS = 5000;
-
-/**
- * A client's command that uses one of these features is refused unless every node supports it, including those that are down. An older
- * node would return and enforce no ACLs or quotas, misplace queues, or stop following the controller's log. The same holds for every feature
- * from `ALWAYS_NEEDED_FROM` on, so none has to be added here.
- */
-const NEEDED_ON_ALL_NODES: readonly Feature[] = [
-  'stored-access',
-  'added-shards',
-  'quotas',
-  'tiered-topics',
-  'topic-defaults',
-  'self-healing',
-];
-const ALWAYS_NEEDED_FROM = 12;
 
 export interface ControllerParts {
   readonly self: NodeId;
@@ -151,8 +136,6 @@ export class Controller {
    */
   async submit(command: ControllerCommand, origin: Origin, changeId = origin.changeId): Promise<number | null> {
     if (origin !== NO_CLIENT) await this.confirm(origin);
-    // The command is checked here too, because the controller's leader may run an earlier release.
-    guardInternal(command, this.state, 'node');
     if (this.#leads) return this.#take(command, changeId);
     const link = this.#leader;
     const level = levelOf(command);
@@ -242,12 +225,10 @@ export class Controller {
 
   async #judge(command: ControllerCommand, changeId: ChangeId | undefined): Promise<number | null> {
     // A registration is applied alike at every level.
-    if (!isLevelCommand(command) && command.type !== 'register-node') this.requireBegun();
+    const level = command.type === 'register-node' ? 0 : levelOf(command);
+    if (level > 0 && !isLevelCommand(command)) this.requireBegun();
+    this.#requireCommon(level);
     guardInternal(command, this.state, 'node');
-    const feature = featureOf(command);
-    const isNeededOnAll = NEEDED_ON_ALL_NODES.includes(feature) || FEATURES[feature] >= ALWAYS_NEEDED_FROM;
-    if (isNeededOnAll && !supports(this.commonLevel, feature)) throw this.#lacking(feature);
-    if (command.type === 'alter-topics' && !supports(this.machine.version, feature)) throw this.#lacking(feature);
     // Settings that are valid alone may conflict with the defaults.
     if (command.type === 'alter-topic-defaults' || (command.type === 'create-topic' && !command.settings['machine']))
       resolveLogOptions(logOptionsOf({ ...this.state.topicDefaults, ...command.settings }));
@@ -258,7 +239,7 @@ export class Controller {
       const advice = `start every node with --object-store; node ${this.#parts.self} has none`;
       throw new VarveError('INVALID_ARGUMENT', `a tiered topic needs an object store: ${advice}`);
     }
-    await this.#raiseTo(levelOf(command));
+    if (this.machine.version < level) await this.machine.upgrade(level);
     if (command.type === 'alter-topic') {
       const altered = this.#altering.then(() => this.#alter(command, changeId));
       this.#altering = altered.catch(() => {});
@@ -272,8 +253,17 @@ export class Controller {
     return this.#submit(places ? { ...command, nodes: this.#nodesToPlaceOn() } : command, changeId);
   }
 
-  #lacking(feature: Feature): VarveError {
-    return tooOld(FEATURES[feature], this.nodesWithout(feature));
+  /** Nodes that are down count too, since they would stop at the command when they return. @throws VarveError UNSUPPORTED_VERSION */
+  #requireCommon(level: number): void {
+    if (level <= this.commonLevel) return;
+    const { self, hold, links } = this.#parts;
+    const old = [{ id: self, featureLevel: hold.announced }, ...links.values()].filter(
+      (node) => node.featureLevel < level,
+    );
+    throw tooOld(
+      level,
+      old.map(({ id }) => id),
+    );
   }
 
   async #alter(
@@ -297,25 +287,6 @@ export class Controller {
         details: { topic: command.name, message: TWO_REPLICAS },
       });
     return answer;
-  }
-
-  /** Raises the feature level when a command needs it, provided that all connected nodes support it. */
-  async #raiseTo(level: number): Promise<void> {
-    if (this.machine.version >= level) return;
-    this.requireLevel(level);
-    await this.machine.upgrade(level);
-  }
-
-  /** @throws VarveError UNSUPPORTED_VERSION if this node or a connected one is below the feature level */
-  requireLevel(level: number): void {
-    const { self, hold, links } = this.#parts;
-    const connected = [...links.values()].filter((link) => link.isUp('control'));
-    const old = [{ id: self, featureLevel: hold.announced }, ...connected].filter((node) => node.featureLevel < level);
-    if (old.length > 0)
-      throw tooOld(
-        level,
-        Array.from(old, ({ id }) => id),
-      );
   }
 
   /** Refuses to remove a node that is unknown, or that is a voter of the controller's log. */
