@@ -19,6 +19,7 @@ const FORBIDDEN: ReadonlySet<string> = new Set(['EACCES', 'EPERM']);
 export function diskError(error: unknown, path: string): VarveError {
   if (error instanceof VarveError) return error;
   const { code = 'unknown error', syscall = 'operation', message } = error as SystemError;
+  if (code === 'ERR_ACCESS_DENIED') return deniedByNode(error as SystemError, path);
   // A lack of descriptors counts as DISK_FULL: nothing changed, and it is temporary.
   const full = ((code === 'ENOSPC' || code === 'EDQUOT') && HARMLESS_WHEN_FULL.has(syscall)) || OUT_OF_FILES.has(code);
   const errorCode: ErrorCode = full ? 'DISK_FULL' : 'DISK_FAILED';
@@ -29,6 +30,15 @@ export function diskError(error: unknown, path: string): VarveError {
       cause: error,
     },
   );
+}
+
+/** Under `--permission`, flags grant the access to paths. Current versions of Node.js have none that grants fsync. */
+function deniedByNode(cause: SystemError & { readonly permission?: string }, path: string): VarveError {
+  const denied = `${path}: Node.js' permission model has refused a call (${cause.message})`;
+  if (cause.permission?.startsWith('FileSystem'))
+    return new VarveError('DISK_FAILED', `${denied}: give --allow-fs-read and --allow-fs-write for it`, { cause });
+  const remedy = 'Varve needs that call to store data durably: run this process without --permission';
+  return new VarveError('UNSUPPORTED_PLATFORM', `${denied}. ${remedy}`, { cause });
 }
 
 /** @param errno a positive error number; 0 if the addon gives none */

@@ -154,7 +154,7 @@ export async function makeRoot(root: string, isTemporary = false): Promise<void>
     }
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
-    if (code === 'ENOSPC' || code === 'EDQUOT') throw diskError(error, root);
+    if (code === 'ENOSPC' || code === 'EDQUOT' || code === 'ERR_ACCESS_DENIED') throw diskError(error, root);
     throw new VarveError(
       'DIRECTORY_MISSING',
       `cannot create the data directory ${root}: ${message}. Choose a path where this user can create directories`,

@@ -1,8 +1,11 @@
 import { open } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { diskError } from '../../src/disk/disk-errors.js';
+import { fileCalls } from '../../src/disk/file-calls.js';
+import { openStore } from '../../src/main.js';
+import { temporaryDirectory } from '../temporary-directory.js';
 
 const systemError = (code: string, syscall: string, message: string): Error =>
   Object.assign(new Error(message), { code, syscall });
@@ -14,6 +17,17 @@ test("the system's error text appears in the message once", async () => {
     code: 'DISK_FAILED',
     message: `open of ${path} failed: ENOENT: no such file or directory`,
   });
+});
+
+test.each([
+  [undefined, 'UNSUPPORTED_PLATFORM', 'without --permission'],
+  ['FileSystemWrite', 'DISK_FAILED', '--allow-fs-write'],
+])("a call that Node.js' permission model refuses (%s) does not blame the path", async (permission, code, advice) => {
+  const denied = Object.assign(new Error('disabled'), { code: 'ERR_ACCESS_DENIED', permission });
+  const spy = vi.spyOn(fileCalls, 'openDirectory').mockRejectedValue(denied);
+  onTestFinished(() => spy.mockRestore());
+  const opening = openStore(join(temporaryDirectory(), 'new'), { create: true });
+  await expect(opening).rejects.toMatchObject({ code, message: expect.stringContaining(advice) });
 });
 
 test.each<[string, string, string, RegExp]>([
