@@ -10,9 +10,11 @@ import { varve } from '../cli/varve.js';
 import { startCluster } from '../cluster/harness.js';
 import type { SimulatedCluster } from '../cluster/simulated-cluster.js';
 import { folderWith, inFolder } from '../table/transfer/folders.js';
+import { temporaryDirectory } from '../temporary-directory.js';
 import { simulate } from './simulate.js';
 
-const DAY = 86_400_000;
+const HOUR = 3_600_000;
+const DAY = 24 * HOUR;
 const body = Buffer.from('job');
 
 /** Matches a number that is within a second of a time. */
@@ -140,4 +142,20 @@ test('keys also expire between the runs of a program that leaves its table open'
   await promisify(execFile)(process.execPath, ['--input-type=module', '--eval', program, directory]);
   setClock(660_000);
   expect(await inFolder(directory, (table) => table.get('lock'))).toBeUndefined();
+});
+
+test("a folder's delays go on between its runs, after its clock was ahead in one", async () => {
+  const [directory, setAhead] = [temporaryDirectory(), fakeClock()];
+  const run = async (aheadMs: number, use: (queues) => Promise<unknown>) => {
+    setAhead(aheadMs);
+    const queues = await openQueues({ directory });
+    await queues.declare('jobs');
+    return use(queues).finally(() => queues.close());
+  };
+  const dueInMs = async (queues) => (await queues.peek('jobs', 1, { state: 'delayed' }))[0].dueAt - Date.now();
+  await run(DAY, async () => {});
+  await run(0, (queues) => queues.publish('jobs', { body, delayMs: 5 * HOUR }));
+  expect(Math.round((await run(2 * HOUR, dueInMs)) / HOUR)).toBe(3);
+  expect(Math.round((await run(4 * HOUR, dueInMs)) / HOUR)).toBe(1);
+  await run(6 * HOUR, (queues) => expect.poll(() => queues.stats('jobs')).toMatchObject({ ready: 1 }));
 });

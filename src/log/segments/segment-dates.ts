@@ -17,6 +17,8 @@ export class SegmentDates {
   readonly #onChange: () => void;
   #leaps: number;
   #hasUndated = false;
+  /** What a clock that was behind showed at the last append before the log was opened. */
+  #appendedBehindAt: number | undefined;
 
   /** @param onChange called when a segment's checkpoint row has changed */
   constructor(clock: StoreClock, list: SegmentList, onChange: () => void) {
@@ -40,9 +42,12 @@ export class SegmentDates {
     return reading;
   }
 
-  /** The time since the last append; 0 if that is unknown or in the future. */
+  /** The time since the last append, when the log is opened; 0 if that is unknown or in the future. */
   idleMs(): number {
-    const { now } = this.read();
+    const { now, doubt } = this.read();
+    // A node opens its logs before it knows whether it is alone, so `restore` has left this age unmeasured. Only a lone node uses it.
+    if (doubt === 'uncompared' && this.#appendedBehindAt !== undefined)
+      return now < this.#clock.trusted - CLOCK_TOLERANCE_MS ? ageWhileBehind(this.#appendedBehindAt, now) : 0;
     const last = this.#list.all.findLast(({ length }) => length > 0);
     return last === undefined ? 0 : Math.max(0, now - last.lastAppend);
   }
@@ -77,10 +82,12 @@ export class SegmentDates {
     segment.firstAppend = row.firstAppend ?? reading.now;
     segment.lastAppend = known ?? reading.now;
     if (at !== undefined && row.length > 0) segment.dating = doubt === undefined ? row.dating : { at };
+    const behindAt = doubt === 'behind' ? at : undefined;
+    if (row.length > 0) this.#appendedBehindAt = behindAt;
     if (known !== undefined) return;
     // A clock that stays behind still measures ages, so that retention also works in a program that runs only briefly.
-    const ageMs = doubt === 'behind' && reading.doubt === 'behind' && at !== undefined ? reading.now - at : 0;
-    segment.appendedAt = reading.monotonic - (ageMs > 0 && ageMs < LEAP_MS ? ageMs : 0);
+    const ageMs = behindAt !== undefined && reading.doubt === 'behind' ? ageWhileBehind(behindAt, reading.now) : 0;
+    segment.appendedAt = reading.monotonic - ageMs;
     // A crash may have kept the checkpoint from recording that the clock was behind.
     const isBackdated = segment.maxTimestamp < (notBefore ?? this.#clock.trusted) - CLOCK_TOLERANCE_MS;
     if (reading.doubt !== undefined || doubt !== undefined || isBackdated) this.#date(segment, reading);
@@ -112,6 +119,12 @@ export class SegmentDates {
     segment.dating = { at: segment.lastAppend, doubt, notBefore: this.#clock.trusted };
     this.#hasUndated = true;
   }
+}
+
+/** The time between two readings of a clock that was behind at both; 0 if it has been set in between. */
+function ageWhileBehind(at: number, now: number): number {
+  const ageMs = now - at;
+  return ageMs > 0 && ageMs < LEAP_MS ? ageMs : 0;
 }
 
 export function isUndated({ dating }: Pick<Segment, 'dating'>): boolean {
