@@ -475,6 +475,8 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
   onClosed: (() => void) | undefined;
   /** Reports a failed read in a replicated log. The segment is verified, and `onHealth` signals the result. @internal */
   suspect(offset: number): void;
+  /** The path of the segment that holds an offset, for error messages. @internal */
+  fileOf(offset: number): string;
   /**
    * Rewrites each corrupted segment with batches from `source`, and swaps it in once durable. Repaired segments stay repaired if
    * a later one fails.

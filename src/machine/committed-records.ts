@@ -3,7 +3,7 @@ import { VarveError } from '../errors/errors.js';
 import { findCorruption } from '../log/repair/corruption.js';
 import { forEachRecord } from '../record/decode.js';
 import { isLossGapAt } from '../record/loss-gap.js';
-import { baseOffsetAt, batchSizeAt, isControlAt } from '../record/record-batch.js';
+import { baseOffsetAt, batchSizeAt, isControlAt, lastOffsetAt } from '../record/record-batch.js';
 import type { RecordVisitor } from '../record/record-visitor.js';
 import type { CommittedLog } from './machine-log.js';
 import { MachineRecord } from './machine-record.js';
@@ -32,7 +32,7 @@ export function warmStep(
 }
 
 /**
- * Visits the records of one step, or none if any of its batches is corrupted.
+ * Visits the records of one step, which ends before a corrupted batch. A step that begins with one fails.
  * @returns where the next step begins
  * @throws VarveError CORRUPT_LOG, CLOSED and other read errors
  */
@@ -57,7 +57,7 @@ export function scanStep(
   // old enough to be reported as verified.
   const isVerifiedByLog = log.verifiesFrom?.(offset) ?? false;
   const { views, nextOffset } = log.viewsFrom(offset, maxBytes);
-  if (!isVerifiedByLog) checkBatches(log, offset, views);
+  const intactEnd = isVerifiedByLog ? undefined : checkBatches(log, offset, views);
   for (const view of views) {
     for (let at = 0; at < view.length; at += batchSizeAt(view, at)) {
       const baseOffset = baseOffsetAt(view, at);
@@ -65,15 +65,22 @@ export function scanStep(
       // The step ends after a gap, by the limit above, so its records' offsets stay close together.
       if (baseOffset >= offset && isLossGapAt(view, at)) visit(baseOffset, 0, LOSS, 0, -1, 0, LOSS.length, 0, 0, 0);
       else if (!isControlAt(view, at)) forEachRecord(view, at, view.length, visit);
+      if (intactEnd !== undefined && lastOffsetAt(view, at) + 1 === intactEnd) return intactEnd;
     }
   }
   return nextOffset;
 }
 
-/** Applying a corrupted record would make this replica's state diverge silently. */
-function checkBatches(log: CommittedLog, offset: number, views: readonly Buffer[]): void {
+/**
+ * Applying a corrupted record would make this replica's state diverge silently.
+ * @returns the offset of the first corrupted batch, if there is one @throws VarveError CORRUPT_LOG if that is the first batch
+ */
+function checkBatches(log: CommittedLog, offset: number, views: readonly Buffer[]): number | undefined {
   const corruption = findCorruption(views, offset);
-  if (corruption === undefined) return;
+  if (corruption === undefined || corruption.offset > offset) return corruption?.offset;
   log.suspect(corruption.offset);
-  throw new VarveError('CORRUPT_LOG', `the batch at offset ${corruption.offset} is corrupted: ${corruption.fault}`);
+  throw new VarveError(
+    'CORRUPT_LOG',
+    `${log.fileOf(corruption.offset)}: the batch at offset ${corruption.offset} is corrupted: ${corruption.fault}. Nothing was deleted; restore this replica from a peer or a backup`,
+  );
 }

@@ -46,6 +46,10 @@ class DurableLog implements CommittedLog {
     this.#log.suspect(offset);
   }
 
+  fileOf(offset: number): string {
+    return this.#log.fileOf(offset);
+  }
+
   viewsFrom(offset: number, maxBytes: number): ReadViewsResult {
     const { highWatermark } = this;
     const found = this.#log.viewsFrom(offset, maxBytes);

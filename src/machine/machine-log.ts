@@ -6,13 +6,13 @@ import { VarveError } from '../errors/errors.js';
 import type { Downtime, Log } from '../log/log.js';
 
 /** The read-only interface to a log's committed records. */
-export type CommittedLog = Pick<Log, 'start' | 'highWatermark' | 'viewsFrom' | 'verifiesFrom' | 'warm' | 'suspect'>;
+export type CommittedLog = Pick<Log, 'start' | 'highWatermark' | 'viewsFrom' | 'verifiesFrom' | 'warm' | 'suspect' | 'fileOf'>;
 
 export interface MachineLog {
   /** The topic and partition, for error messages. */
   readonly name: string;
   readonly log: CommittedLog;
-  /** Whether the log is replicated. If so, corruption is repaired from other replicas, and `watch` reports the repair. */
+  /** Whether the log has another voter. If so, corruption is repaired from there, and `watch` reports the repair. */
   readonly isReplicated: boolean;
   /** Largest batch that `append` takes. */
   readonly maxBatchBytes: number;

@@ -9,7 +9,8 @@
  *   lead      once everything was applied: timer, snapshots and the log start (snapshotter.ts)
  *
  * If the log stops or the machine throws, the machine ends and all waiters get the error; the replica still stores and
- * votes. If part of the log is corrupted, nothing from there on is applied until it is repaired.
+ * votes. If part of the log is corrupted, nothing from there on is applied until it is repaired. Without another replica to repair
+ * it from, the machine ends with CORRUPT_LOG.
  */
 import { type AbortOptions, abortable, checkSignal } from '../concurrency/abort.js';
 import type { ChangeId } from '../concurrency/change-origin.js';
@@ -540,7 +541,7 @@ export class RunningMachine<Machine extends AnyStateMachine> {
 
   /** @returns false if the snapshot to start from is not committed here yet */
   async #restore(): Promise<boolean> {
-    const snapshot = await this.#search.newest();
+    const snapshot = await this.#search.newest(!this.#log.isReplicated);
     if (this.#end !== undefined) return false;
     if (snapshot !== undefined) {
       try {

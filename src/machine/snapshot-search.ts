@@ -2,9 +2,13 @@
  * Finds and reads the newest complete snapshot between the log start and the high watermark. It searches from the end,
  * since a machine may keep gigabytes of bodies before its snapshot. The search resumes when the high watermark moves,
  * because a replica that was reset receives the snapshot only as it catches up from the log start.
+ *
+ * The search may pass over corrupted batches, so that one before the snapshot does no harm. That skips no command: the replay begins at the
+ * snapshot that is found, and fails at any corruption after it.
  */
 import { type Environment, turn } from '../system/environment.js';
-import { visitStep, warmStep } from './committed-records.js';
+import { VarveError } from '../errors/errors.js';
+import { type VisitRecord, visitStep, warmStep } from './committed-records.js';
 import type { CommittedLog } from './machine-log.js';
 import { decodePart, MachineRecord, type SnapshotPart } from './machine-record.js';
 
@@ -21,22 +25,29 @@ export class SnapshotSearch {
   #next = -1;
   /** The number of parts of the newest snapshot whose last part was found. The search must span at least that many offsets. */
   #parts = 0;
+  /** The first corruption that the search has passed over. */
+  #corruption: VarveError | undefined;
 
   constructor(log: CommittedLog, environment: Environment) {
     this.#log = log;
     this.#environment = environment;
   }
 
-  /** The newest complete snapshot; undefined if there is none yet. @throws VarveError CORRUPT_LOG, CLOSED and other read errors */
-  async newest(): Promise<FoundSnapshot | undefined> {
+  /**
+   * The newest complete snapshot; undefined if there is none yet.
+   * @param passesCorruption true if no repair can come
+   * @throws VarveError CORRUPT_LOG, CLOSED and other read errors
+   */
+  async newest(passesCorruption = false): Promise<FoundSnapshot | undefined> {
     const log = this.#log;
     for (;;) {
       if (this.#next < log.start || this.#next > log.highWatermark) this.#begin(FIRST_SPAN);
       const { found } = this.#finder;
-      if (this.#next < log.highWatermark) await this.#look();
+      if (this.#next < log.highWatermark) await this.#look(passesCorruption);
       else if (found !== undefined && found.asOf >= log.start) return found;
-      else if (this.#from <= log.start) return undefined;
-      else this.#begin(this.#widerSpan);
+      else if (this.#from > log.start) this.#begin(this.#widerSpan);
+      else if (this.#corruption !== undefined) throw this.#corruption;
+      else return undefined;
     }
   }
 
@@ -72,17 +83,25 @@ export class SnapshotSearch {
     this.#finder = new SnapshotFinder();
   }
 
-  async #look(): Promise<void> {
+  async #look(passesCorruption: boolean): Promise<void> {
     await warmStep(this.#log, this.#next);
     if (this.#next < this.#log.start || this.#next > this.#log.highWatermark) return;
-    this.#next = visitStep(this.#log, this.#next, (offset, _timestamp, value) => {
-      if (value[0] !== MachineRecord.Snapshot) return;
-      const part = decodePart(value);
-      if (part.isLast) this.#parts = part.index + 1;
-      this.#finder.see(offset, part);
-    });
+    try {
+      this.#next = visitStep(this.#log, this.#next, this.#see);
+    } catch (error) {
+      if (!passesCorruption || !(error instanceof VarveError) || error.code !== 'CORRUPT_LOG') throw error;
+      this.#next++;
+      this.#corruption ??= error;
+    }
     await turn(this.#environment);
   }
+
+  readonly #see: VisitRecord = (offset, _timestamp, value) => {
+    if (value[0] !== MachineRecord.Snapshot) return;
+    const part = decodePart(value);
+    if (part.isLast) this.#parts = part.index + 1;
+    this.#finder.see(offset, part);
+  };
 }
 
 export interface FoundSnapshot {

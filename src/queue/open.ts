@@ -96,7 +96,7 @@ async function open(node: Node, options: QueueEngineOptions): Promise<Engine> {
       () => ensureInternalTopic(node.cluster, name, { ...topic, offsets: 'sparse', segmentBytes, ...replicas() }),
       Infinity,
     );
-  const [shards] = await Promise.all([
+  const [shards, topology] = await Promise.all([
     ensure(SHARD_TOPIC, { machine: SHARD_KIND, partitions, properties: { shards: String(partitions) } }),
     ensure(TOPOLOGY_TOPIC, { machine: TOPOLOGY_KIND }),
   ]);
@@ -105,6 +105,11 @@ async function open(node: Node, options: QueueEngineOptions): Promise<Engine> {
       'INVALID_CONFIG',
       `topic "${SHARD_TOPIC}" has lost its property "shards": set it to its original value`,
     );
+  }
+  // A lone replica whose machine has stopped, as at corruption, never has a leader again. Any question brings out the reason.
+  if (topology.partitions[0]!.replicas.length === 1) {
+    const ask = (): Promise<unknown> => node.machine<TopologyMachine>(TOPOLOGY_TOPIC, 0).ask(['remove', '', false]);
+    await lifetime.retry(TOPOLOGY_TOPIC, ask, Infinity);
   }
   if (configured === undefined)
     node.cluster.growShards(SHARD_TOPIC, (topic, nodes) => grownShards(shardCounts(topic).at(-1)!, nodes));

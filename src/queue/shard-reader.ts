@@ -34,7 +34,7 @@ export class ShardReader {
   readonly #handle: MachineHandle<ShardMachine>;
   readonly #lifetime: Lifetime;
   readonly #channel: Channel<Request, Response>;
-  readonly #copied = new WeakSet<StoredMessage[]>();
+  readonly #copied = new WeakSet<object>();
   /** An interrupted poll stays on the leader for up to a second. No other is patient meanwhile, so that they cannot pile up. */
   #hasPatientPoll = false;
 
@@ -106,8 +106,14 @@ export class ShardReader {
     return messages;
   }
 
+  /** Whether an error of `read` is corruption that no other replica can repair. */
+  isBeyondRepair(error: unknown): error is VarveError {
+    if (!(error instanceof VarveError) || error.code !== 'CORRUPT_LOG') return false;
+    return this.#node.cluster.view.topic(SHARD_TOPIC)?.partitions[this.#index]?.replicas.length === 1;
+  }
+
   /** Whether a result of `read` came from another node, and so takes memory. */
-  areCopies(messages: StoredMessage[]): messages is Buffer[] {
+  areCopies(messages: object): messages is Buffer[] {
     return this.#copied.has(messages);
   }
 

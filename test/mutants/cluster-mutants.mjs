@@ -520,8 +520,15 @@ export const clusterMutants = [
     name: 'machine-applies-rot',
     says: 'a state machine does not look whether the batches that it applies read back right',
     file: 'src/machine/committed-records.ts',
-    changes: [['  if (!isVerifiedByLog) checkBatches(log, offset, views);\n', '']],
+    changes: [['isVerifiedByLog ? undefined : checkBatches(log, offset, views)', 'undefined']],
     killer: { files: ['test/machine/embedded-machine.test.ts'] },
+  },
+  {
+    name: 'machine-skips-rot',
+    says: 'a step that ends before a corrupted batch lets the next one begin after it',
+    file: 'src/machine/committed-records.ts',
+    changes: [['=== intactEnd) return intactEnd;', '=== intactEnd) return nextOffset;']],
+    killer: { files: ['test/contract/damage.test.ts'], test: 'is never skipped' },
   },
   {
     name: 'stops-with-a-won-election',

@@ -63,7 +63,7 @@ export class HostedMachines {
   readonly #options: HostedMachinesOptions;
   readonly #erasures: TableErasures;
   readonly #hosted = new Map<Replica, Hosted>();
-  /** The machines that their own code, or the lack of it, has stopped. */
+  /** The machines that were stopped by their own code, by the lack of it, or by corruption that no replica can repair. */
   readonly #failures = new WeakMap<Replica, VarveError>();
   /** Deferred starts of the machines whose replicas were opened before `start`; undefined afterwards. */
   #waiting: (() => void)[] | undefined = [];
@@ -155,6 +155,7 @@ export class HostedMachines {
       return new VarveError('NOT_LEADER', cause === undefined ? message : `${message}: ${cause.message}`, { cause });
     }
     await sleep(environment, REFUSAL_MS);
+    if (cause.code === 'CORRUPT_LOG') return cause;
     const frame = cause.cause === undefined ? '' : (stackOf(cause)?.match(/^ +( at .*)/m)?.[1] ?? '');
     const remedy = 'No reachable replica runs it. The log is intact: restart the nodes with code that can apply it';
     return new VarveError(cause.code, `${cause.message}${frame}. ${remedy}`, { cause });
@@ -240,7 +241,7 @@ export class HostedMachines {
     const unguard = isBounded ? undefined : this.#options.node.memory.guardHeap(name);
     void running.stopped.then((reason) => {
       const { code } = reason;
-      if (code === 'MACHINE_FAILED' || code === 'UNSUPPORTED_VERSION') this.#failures.set(replica, reason);
+      if (code === 'MACHINE_FAILED' || code === 'UNSUPPORTED_VERSION' || code === 'CORRUPT_LOG') this.#failures.set(replica, reason);
       untrack?.();
       unguard?.();
       this.#hosted.delete(replica);

@@ -2,11 +2,11 @@
 import { type ErrorCode, VarveError } from '../../errors/errors.js';
 import type { Downtime } from '../../log/log.js';
 import { type CommittedLog, checkMachineLog, type MachineLog } from '../../machine/machine-log.js';
+import { isSoleVoter } from '../../raft/membership.js';
 import { ProduceRequest } from './produce-request.js';
 import type { Replica } from './replica.js';
 
 export class ReplicaMachineLog implements MachineLog {
-  readonly isReplicated = true;
   readonly #replica: Replica;
 
   /** `isClaimed` means that the caller has already set `replica.isMachine`. @throws VarveError INVALID_ARGUMENT */
@@ -25,6 +25,10 @@ export class ReplicaMachineLog implements MachineLog {
 
   get log(): CommittedLog {
     return this.#replica.log;
+  }
+
+  get isReplicated(): boolean {
+    return !isSoleVoter(this.#replica.membership.configuration, this.#replica.host.self);
   }
 
   get maxBatchBytes(): number {

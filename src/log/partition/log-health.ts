@@ -85,6 +85,10 @@ export class LogHealth {
     if (this.#locator.hasDamage) this.#changed();
   }
 
+  fileOf(offset: number): string {
+    return this.#segmentOf(offset).path;
+  }
+
   suspect(offset: number): void {
     this.#segmentOf(offset).reportFault();
   }

@@ -52,6 +52,8 @@ export interface ReadableLog {
   abortedBetween(from: number, to: number): Promise<readonly (AbortedRange & { readonly lastOffset: number })[]>;
   /** @see Log.suspect */
   suspect(offset: number): void;
+  /** @see Log.fileOf */
+  fileOf(offset: number): string;
   /** @throws VarveError CLOSED */
   checkOpen(): void;
 }
@@ -351,7 +353,7 @@ export class LogReader {
     for (const file of files) checkReadable(file);
     return new VarveError(
       'CORRUPT_LOG',
-      `${this.#log.name}, batch at offset ${offset}: ${what}. Nothing was deleted; restore this replica from a peer or a backup`,
+      `${this.#log.fileOf(offset)}, batch at offset ${offset}: ${what}. Nothing was deleted; restore this replica from a peer or a backup`,
       { cause },
     );
   }

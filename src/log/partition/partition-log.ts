@@ -593,6 +593,10 @@ export class PartitionLog implements OwnLog, CommitTarget {
     return this.#health.verify(options);
   }
 
+  fileOf(offset: number): string {
+    return this.#health.fileOf(offset);
+  }
+
   suspect(offset: number): void {
     this.#health.suspect(offset);
   }

@@ -2,19 +2,31 @@
 import { systemRuntime } from '../../cluster/node/node-runtime.js';
 import { callSafely, warnOfCallbackErrors } from '../../diagnostics/callback-errors.js';
 import { checkFields, FUNCTION, STRING } from '../../errors/arguments.js';
-import { Node, type NodeEvent } from '../../main.js';
+import { Node, type NodeEvent, VarveError } from '../../main.js';
 import type { FolderQueueOptions, Queues } from '../contract/worker-types.js';
+import { TOPOLOGY_TOPIC } from '../disk-alarm.js';
+import type { Engine } from '../engine.js';
 import { openEngine, queueMachines } from '../open.js';
+import type { ShardMachine } from '../shard/shard-machine.js';
+import { SHARD_TOPIC } from '../shard-reader.js';
 
 /** The folder's cluster id. A folder of any other node, or of a table, is therefore refused. */
 const CLUSTER_ID = 'queue-folder';
 /** A node needs an address, although nothing can reach this one. */
 const NO_ADDRESS = { host: '127.0.0.1', port: 1 };
+const CONTROLLER_PARTITION = '__controller-0';
 
 export async function openFolder(options: FolderQueueOptions): Promise<Queues> {
   checkFields('the options of queues in a folder', options, { directory: STRING, onEvent: FUNCTION }, 'directory');
   const { directory, onEvent: given = warnOfCallbackErrors } = options;
-  const onEvent = (event: NodeEvent): void => callSafely(() => given(event));
+  let onCorruption = (_error: VarveError): void => {};
+  const corrupted = new Promise<VarveError>((resolve) => (onCorruption = resolve));
+  const onEvent = (event: NodeEvent): void => {
+    const { code, message, partition } = event.details;
+    if (event.event === 'machine-ended' && code === 'CORRUPT_LOG' && partition === CONTROLLER_PARTITION)
+      onCorruption(new VarveError(code, String(message)));
+    callSafely(() => given(event));
+  };
   const listen = async () => ({ port: NO_ADDRESS.port, close: async (): Promise<void> => {} });
   const node = await Node.start(
     {
@@ -28,10 +40,14 @@ export async function openFolder(options: FolderQueueOptions): Promise<Queues> {
     },
     { ...systemRuntime, transport: { ...systemRuntime.transport, listen } },
   );
-  const engine = await openEngine(node, { shards: 1 }).catch(async (error: unknown) => {
+  let engine: Engine;
+  try {
+    // The engine would wait without end for a controller that has stopped.
+    engine = await Promise.race([openReplayed(node), corrupted.then((error) => Promise.reject(error))]);
+  } catch (error) {
     await node.close().catch(() => {});
-    throw error;
-  });
+    throw withAdvice(error, directory);
+  }
   return {
     declare: (name, settings) => engine.declare(name, settings),
     publish: engine.publish.bind(engine),
@@ -41,6 +57,31 @@ export async function openFolder(options: FolderQueueOptions): Promise<Queues> {
     redrive: engine.redrive.bind(engine),
     purge: (queue) => engine.purge(queue),
     delete: (queue, conditions) => engine.delete(queue, conditions),
-    close: () => engine.close().then(() => node.close()),
+    close: () =>
+      engine
+        .close()
+        .then(() => takeSnapshots(node))
+        .then(() => node.close()),
   };
+}
+
+/** Opens the engine, and waits until the shard has applied its log, so that corruption there fails the opening. */
+async function openReplayed(node: Node): Promise<Engine> {
+  const engine = await openEngine(node, { shards: 1 });
+  await node.machine<ShardMachine>(SHARD_TOPIC, 0).ask(['stats', []]);
+  return engine;
+}
+
+/** After these, the next opening replays nothing, and no finished job's bytes matter. If one fails, as on a full disk, the log is replayed. */
+async function takeSnapshots(node: Node): Promise<void> {
+  const take = async (topic: string): Promise<void> => node.machine(topic, 0).local?.snapshot();
+  await Promise.allSettled([SHARD_TOPIC, TOPOLOGY_TOPIC].map(take));
+}
+
+function withAdvice(cause: unknown, directory: string): unknown {
+  if (!(cause instanceof VarveError) || !cause.code.startsWith('CORRUPT_')) return cause;
+  const advice = 'They have no other replica: keep the folder, and put a backup in its place or choose a new one';
+  return new VarveError(cause.code, `the queues in ${directory} cannot be opened: ${cause.message}. ${advice}`, {
+    cause,
+  });
 }

@@ -123,6 +123,7 @@ test.each([
     viewsFrom: (from, maxBytes) => log.viewsFrom(from, maxBytes, 'end'),
     verifiesFrom: (from) => log.verifiesFrom(from),
     suspect: (from) => log.suspect(from),
+    fileOf: (from) => log.fileOf(from),
   };
   expect(() => scanStep(committed, offset, 1, () => {})).toThrow(expect.objectContaining({ code: 'CORRUPT_LOG' }));
 });
