@@ -43,7 +43,11 @@ export class Bus {
   /** Tells the topic from an earlier one of the same name. Undefined while the bus is not open. */
   topicId: string | undefined;
   readonly #key = Buffer.from(this.id);
-  readonly #source: ClientOptions & { readonly topic: string; readonly partition: 0 };
+  readonly #source: ClientOptions & {
+    readonly topic: string;
+    readonly partition: 0;
+    readonly isolation: 'read_uncommitted';
+  };
   readonly #admin: Admin;
   readonly #producer: Producer;
   readonly #consumer: Consumer;
@@ -59,7 +63,8 @@ export class Bus {
 
   constructor({ topic, onError, ...client }: BusOptions & { topic: string }, deliver: (message: BusMessage) => void) {
     this.report = reportTo(onError);
-    this.#source = { ...client, topic, partition: 0 };
+    // The bus writes no transactions, and its positions come from the high watermark, which a stray open one would put out of reach.
+    this.#source = { ...client, topic, partition: 0, isolation: 'read_uncommitted' };
     this.#admin = new Admin(client);
     this.#producer = new Producer({ ...client, batchBytes: BATCH_BYTES, bufferBytes: 2 * MAX_WAITING_BYTES });
     this.#consumer = new Consumer(this.#source);

@@ -56,9 +56,9 @@ export function consumeCommand(): Command {
     .option('--exit-at-end', 'exit at the end offsets that the topic had at the start (default: wait for more)')
     .option(
       '--isolation <level>',
-      'read_committed leaves out aborted transactions, and stops before open ones; --last still counts their records',
+      'read_committed leaves out aborted transactions, and stops before open ones, which it reports; --last still counts their records',
       argument((text) => parseChoice(text.replace('-', '_'), ISOLATIONS)),
-      'read_uncommitted',
+      'read_committed',
     )
     .option('--key-separator <text>', 'print the key and this text before the value')
     .addOption(
@@ -112,16 +112,21 @@ async function consume(topic: string, flags: ConsumeFlags): Promise<void> {
   process.once('SIGINT', interrupt);
   process.once('SIGTERM', interrupt);
   const toLine = flags.format ?? (json === true ? toJson : (record: ConsumerRecord) => toPlain(record, keySeparator));
+  const tellHeldBack = heldBackNotice(topic);
   let left = count;
   try {
     if (flags.last !== undefined) await Promise.race([seekToLast(consumer, topic, flags.last, flags), interrupted]);
-    const ends = flags.exitAtEnd === true ? await Promise.race([endsOf(topic, flags), interrupted]) : undefined;
+    const ends =
+      flags.exitAtEnd === true ? await Promise.race([endsOf(topic, flags, tellHeldBack), interrupted]) : undefined;
     while (!isInterrupted && left > 0 && !(ends !== undefined && isBehind(consumer, ends))) {
       isPolling = true;
       const records = (await consumer.poll()).slice(0, left);
       isPolling = false;
       const last = records.at(-1);
-      if (last === undefined) continue;
+      if (last === undefined) {
+        for (const held of consumer.heldBack) tellHeldBack(held.partition, held.lastStableOffset, held.highWatermark);
+        continue;
+      }
       left -= records.length;
       // A closed pipe (`| head`) is not a failure.
       if (!(await writeOutput(Buffer.concat(records.map(toLine))))) return;
@@ -145,15 +150,35 @@ async function seekToLast(consumer: Consumer, topic: string, count: number, flag
   for (const [partition, offset] of starts) consumer.seek(offset, { topic, partition });
 }
 
+type HeldBackNotice = (partition: number, lastStableOffset: number, highWatermark: number) => void;
+
+/** Says on standard error that an open transaction holds records back: once for each partition, since a busy one nearly always has some. */
+function heldBackNotice(topic: string): HeldBackNotice {
+  const told = new Set<number>();
+  return (partition, lastStableOffset, highWatermark) => {
+    if (lastStableOffset >= highWatermark || told.has(partition)) return;
+    told.add(partition);
+    const held = `an open transaction holds back offsets ${lastStableOffset} to ${highWatermark - 1}`;
+    process.stderr.write(`varve: ${topic}-${partition}: ${held}. --isolation read_uncommitted shows them\n`);
+  };
+}
+
 /** The current readable end of each partition. */
-async function endsOf(topic: string, flags: ConsumeFlags): Promise<ReadonlyMap<number, number>> {
+async function endsOf(
+  topic: string,
+  flags: ConsumeFlags,
+  tellHeldBack: HeldBackNotice,
+): Promise<ReadonlyMap<number, number>> {
   const cluster = new ClusterClient(resolveClientOptions({ brokers: flags.broker, ...tlsOf(flags) }));
   try {
-    return await offsetsOf(
-      topic,
-      flags,
-      async (_, partition) => (await listOffset(cluster, topic, partition, LATEST, flags.isolation)).offset,
-    );
+    return await offsetsOf(topic, flags, async (_, partition) => {
+      // The high watermark comes first, so that a later append is not taken for records that are held back.
+      const { offset: highWatermark } = await listOffset(cluster, topic, partition, LATEST);
+      if (flags.isolation === 'read_uncommitted') return highWatermark;
+      const { offset } = await listOffset(cluster, topic, partition, LATEST, flags.isolation);
+      tellHeldBack(partition, offset, highWatermark);
+      return offset;
+    });
   } finally {
     cluster.close();
   }

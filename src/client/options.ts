@@ -151,8 +151,8 @@ export interface ConsumerOptions extends ClientOptions {
   /** The longest wait for `minBytes`. Default 500 ms. */
   readonly maxWaitMs?: number;
   /**
-   * 'read_committed' waits for transactions to end, and leaves out the records of aborted ones. It needs feature level 4 on the
-   * leaders. Default 'read_uncommitted'.
+   * 'read_committed', the default, waits for transactions to end, and leaves out the records of aborted ones: see `Consumer.heldBack`.
+   * 'read_uncommitted' returns every record at once.
    */
   readonly isolation?: 'read_uncommitted' | 'read_committed';
 }

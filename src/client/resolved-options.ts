@@ -153,7 +153,7 @@ export function resolveConsumerOptions(options: ConsumerOptions): ResolvedConsum
     maxBytes: option(options, 'maxBytes', 1024 * 1024, integer(1, MAX_BATCH_BYTES)),
     minBytes: option(options, 'minBytes', 1, integer(0, MAX_BATCH_BYTES)),
     maxWaitMs: option(options, 'maxWaitMs', 500, integer(0, 60_000)),
-    isolation: option(options, 'isolation', 'read_uncommitted', oneOf(['read_uncommitted', 'read_committed'])),
+    isolation: option(options, 'isolation', 'read_committed', oneOf(['read_uncommitted', 'read_committed'])),
   });
 }
 

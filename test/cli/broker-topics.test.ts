@@ -27,9 +27,36 @@ beforeAll(async () => {
 });
 afterAll(() => broker.close());
 
-test('read_committed leaves out an aborted transaction, and does not wait for an open one', async () => {
-  expect(await output('consume', 'payments', '--exit-at-end')).toBe('abort\ncommit\nopen\n');
-  expect(await output('consume', 'payments', '--exit-at-end', '--isolation', 'read_committed')).toBe('commit\n');
+test('consume leaves out an aborted transaction, and reports an open one instead of waiting for it', async () => {
+  const consume = (...flags: string[]) =>
+    varve('consume', 'payments', '--exit-at-end', ...flags, '--broker', `127.0.0.1:${broker.node.port}`);
+  const stderr =
+    'varve: payments-0: an open transaction holds back offsets 4 to 4. --isolation read_uncommitted shows them\n';
+  expect(await consume()).toMatchObject({ code: 0, stdout: 'commit\n', stderr });
+  for (const start of [
+    ['--last', '0'],
+    ['--last', '1'],
+    ['--from', 'latest'],
+  ])
+    expect(await consume(...start)).toMatchObject({ code: 0, stdout: '', stderr });
+  expect(await consume('--isolation', 'read_uncommitted')).toMatchObject({
+    stdout: 'abort\ncommit\nopen\n',
+    stderr: '',
+  });
+});
+
+test('node.records leaves out an aborted transaction, and ends before an open one', async () => {
+  const read = async (options = {}) => {
+    const values: string[] = [];
+    for await (const { value } of broker.node.records('payments', 0, { to: 'end', ...options }))
+      values.push(`${value}`);
+    return values;
+  };
+  expect(await read()).toEqual(['commit']);
+  expect(await read({ isolation: 'read_uncommitted' })).toEqual(['abort', 'commit', 'open']);
+  const partition = broker.node.partition('payments', 0, { forward: true });
+  const ends = await Promise.all([partition.offsetFor('end', 'read_committed'), partition.offsetFor('end')]);
+  expect(ends).toMatchObject([{ offset: 4 }, { offset: 5 }]);
 });
 
 test.each(['topic', 'partition'])('%s list fits 120 columns, and hides internal topics by default', async (command) => {

@@ -45,6 +45,7 @@ interface Answer {
  *   - No record is skipped, and none is repeated except after `seek`. A deleted offset (OFFSET_OUT_OF_RANGE), a log that lost
  *     records already read (LOG_TRUNCATED) and a checksum mismatch (CORRUPT_BATCH) are errors. They leave the position unchanged;
  *     use `seek` to continue.
+ *   - Records of aborted transactions are left out, and an open one holds back all that follows it, unless `isolation` says otherwise.
  *   - With a `name`, the cluster stores committed offsets, and the group's next consumer resumes there, in any process.
  *     Uncommitted records are then delivered again.
  *   - If two consumers of a group read the same partition, the later one owns it; the other's next commit fails with
@@ -105,6 +106,16 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
   get positions(): readonly (TopicPartition & ConsumerPosition)[] {
     return (this.#readers ?? []).flatMap(({ topic, partition, position }) =>
       position === undefined ? [] : [{ topic, partition, ...position }],
+    );
+  }
+
+  /**
+   * The partitions whose last fetch has stopped at an open transaction, which begins at `lastStableOffset`. The records from there up to
+   * `highWatermark` are delivered once it has ended. With 'read_uncommitted' there are none.
+   */
+  get heldBack(): readonly (TopicPartition & { readonly lastStableOffset: number; readonly highWatermark: number })[] {
+    return (this.#readers ?? []).flatMap(({ topic, partition, heldAt }) =>
+      heldAt === undefined ? [] : [{ topic, partition, ...heldAt }],
     );
   }
 

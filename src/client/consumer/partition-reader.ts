@@ -33,6 +33,12 @@ interface Located {
   readonly from: ConsumerPosition;
 }
 
+/** Where an open transaction begins, and where the stored records end. */
+export interface HeldAt {
+  readonly lastStableOffset: number;
+  readonly highWatermark: number;
+}
+
 export interface ReaderEvents {
   /** Called when a response or an error is ready for `take`. */
   onReady(): void;
@@ -57,6 +63,7 @@ export class PartitionReader {
   #locating: Promise<Located> | undefined;
   #isSought = false;
   #recordsEnd = 0;
+  #heldAt: HeldAt | undefined;
   /** Id of the topic being read, which may since have been recreated. */
   #topicId: string | undefined;
   /** The offset up to which records were delivered. A log that ends below it was truncated. */
@@ -99,6 +106,11 @@ export class PartitionReader {
     return this.#recordsEnd;
   }
 
+  /** Set if the last response was followed by records that wait for an open transaction. */
+  get heldAt(): HeldAt | undefined {
+    return this.#heldAt;
+  }
+
   get isSought(): boolean {
     return this.#isSought;
   }
@@ -136,7 +148,9 @@ export class PartitionReader {
     const fetched = { ...ready.fetched, batches: (ready.fetched.batches as Buffer[]).splice(0) };
     const { nextOffset, highWatermark, lastStableOffset = highWatermark } = fetched;
     this.#next = { offset: nextOffset, epoch: epochBehind(fetched) };
-    if (nextOffset < (this.#options.isolation === 'read_committed' ? lastStableOffset : highWatermark)) this.read();
+    const end = this.#options.isolation === 'read_committed' ? lastStableOffset : highWatermark;
+    this.#heldAt = nextOffset >= end && nextOffset < highWatermark ? { lastStableOffset, highWatermark } : undefined;
+    if (nextOffset < end) this.read();
     return fetched;
   }
 
@@ -183,6 +197,7 @@ export class PartitionReader {
 
   #restart(target: Start): void {
     this.#next = target;
+    this.#heldAt = undefined;
     this.#locating = undefined;
     this.#generation++;
     this.#pipeline?.close();

@@ -2,6 +2,7 @@
 import { type AbortOptions, abortable, checkSignal } from '../../concurrency/abort.js';
 import { checkInteger, checkOptionNames } from '../../errors/arguments.js';
 import { type Environment, turn } from '../../system/environment.js';
+import type { Isolation } from '../../log/log.js';
 import type { Record } from '../../record/types.js';
 import { isTransient, retry } from '../../concurrency/retry.js';
 import { LIMIT_NAMES } from './arguments.js';
@@ -10,6 +11,8 @@ import type { Partition, ReadLimits } from './types.js';
 
 /** Options of `Node.records`. 'start' and 'end' are looked up when the iteration begins. */
 export interface RecordsOptions extends ReadLimits, AbortOptions {
+  /** Default 'read_committed', which leaves out aborted transactions, and for which 'end' is where the first open one begins. */
+  readonly isolation?: Isolation;
   /** The first offset. Default 'start'. */
   readonly from?: number | 'start' | 'end';
   /** The iteration ends before this offset. Default: it waits for new records. */
@@ -26,20 +29,26 @@ export async function* recordsOf(
   options: RecordsOptions,
 ): AsyncGenerator<Record, void> {
   checkOptionNames(options, [...LIMIT_NAMES, 'from', 'to', 'signal']);
-  const { from = 'start', to = Number.MAX_SAFE_INTEGER, signal, ...limits } = options as RecordsOptions;
+  const {
+    from = 'start',
+    to = Number.MAX_SAFE_INTEGER,
+    signal,
+    isolation = 'read_committed',
+    ...limits
+  } = options as RecordsOptions;
   const abort = signal && { signal };
   const policy = { when: (error: unknown) => isTransient(error) && !closing.aborted, ...abort };
   const patiently = <T>(call: () => Promise<T>): Promise<T> => abortable(retry(environment, policy, call), signal);
   const offsetOf = async (name: string, at: number | 'start' | 'end'): Promise<number> =>
     at === 'start' || at === 'end'
-      ? (await patiently(() => partition.offsetFor(at, limits.isolation))).offset
+      ? (await patiently(() => partition.offsetFor(at, isolation))).offset
       : checkInteger(name, at, 0);
   checkSignal(signal);
   try {
     let next = await offsetOf('from', from);
     const end = await offsetOf('to', to);
     while (next < end) {
-      const read = await patiently(() => partition.read(next, { ...limits, ...abort, maxWaitMs: POLL_MS }));
+      const read = await patiently(() => partition.read(next, { ...limits, ...abort, isolation, maxWaitMs: POLL_MS }));
       for (const record of await decodeRead(read)) {
         if (record.offset >= end) return;
         signal?.throwIfAborted();

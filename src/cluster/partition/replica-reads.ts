@@ -33,7 +33,10 @@ const MAX_EMPTY_BATCHES = 10_000;
 export function limitOf({ log, name }: Replica, isolation: Isolation): number {
   if (isolation === 'read_uncommitted') return log.highWatermark;
   if (!log.producerState.hasGaps) return log.lastStableOffset;
-  throw new VarveError('CORRUPT_LOG', `${name}: transactions cannot be decided until corrupted batches are repaired`);
+  throw new VarveError(
+    'CORRUPT_LOG',
+    `${name}: transactions cannot be decided until corrupted batches are repaired. The isolation read_uncommitted reads the intact ones`,
+  );
 }
 
 export function isInRange({ firstOffset, log: { hidden, end } }: Replica, offset: number): boolean {

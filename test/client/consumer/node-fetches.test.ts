@@ -51,18 +51,23 @@ test('a partition that fails does not disturb the others, and an idle poll ends 
   for await (const { value } of consumer) return expect(String(value)).toBe('b');
 });
 
-test('read_committed waits for an open transaction, and skips an aborted one', async () => {
+test('by default a consumer waits for an open transaction, says so, and skips an aborted one', async () => {
   const cluster = await denseCluster(1);
   const partition = await onLeader(cluster);
   await partition.append(
     Buffer.concat([transactional(1, 0, 'aborted'), transactional(2, 0, 'committed'), batchOf('plain')]),
   );
-  const options = { isolation: 'read_committed', maxWaitMs: 20 };
+  const options = { maxWaitMs: 20 };
   const consumers = [consumerOf(cluster, options), consumerOf(cluster, { ...options, from: 'latest' })];
   for (const consumer of consumers) expect(await consumer.poll()).toEqual([]);
-  expect(values(await consumerOf(cluster).poll())).toEqual(['aborted', 'committed', 'plain']);
+  const held = { topic: 'events', partition: 0, lastStableOffset: 0, highWatermark: 3 };
+  for (const consumer of consumers) expect(consumer.heldBack).toEqual([held]);
+  const uncommitted = consumerOf(cluster, { isolation: 'read_uncommitted' });
+  expect(values(await uncommitted.poll())).toEqual(['aborted', 'committed', 'plain']);
+  expect(uncommitted.heldBack).toEqual([]);
   await Promise.all([partition.endTransaction(marker(2, 'commit')), partition.endTransaction(marker(1, 'abort'))]);
   for (const consumer of consumers) expect(values(await consumer.poll())).toEqual(['committed', 'plain']);
+  for (const consumer of consumers) expect(consumer.heldBack).toEqual([]);
   expect(await consumerOf(cluster, options).fetchBatches()).toMatchObject({
     lastStableOffset: 5,
     abortedTransactions: [{ producerId: 1, firstOffset: 0 }],
