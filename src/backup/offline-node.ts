@@ -133,6 +133,7 @@ export async function replay<Machine extends AnyStateMachine>(log: Log, machine:
     highWatermark: log.end,
     warm: () => undefined,
     suspect: () => {},
+    fileOf: (offset) => log.fileOf(offset),
     viewsFrom: (offset, maxBytes) => log.viewsFrom(offset, maxBytes, 'end'),
   };
   const ignore = (): void => {};
