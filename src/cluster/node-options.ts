@@ -3,12 +3,14 @@
  * a cluster; the controller tracks later changes.
  */
 
+import { MAX_TIMER_MS } from '../concurrency/timer-limit.js';
 import type { Authorizer } from '../access/access-rules.js';
 import { check, checkCallback, integer } from '../errors/arguments.js';
 import { checkTokenOptions, type TokenOptions } from '../access/token-options.js';
 import { MAX_QUEUE_SHARDS } from '../controller/internal-topics.js';
 import type { FlushMode } from '../disk/disk.js';
 import { VarveError } from '../errors/errors.js';
+import { didYouMean } from '../errors/suggestion.js';
 import { FEATURE_LEVEL } from '../conventions/features.js';
 import { isWildcard, sameAddress } from '../input/address.js';
 import type { LogOptions, StoreOptions } from '../log/options.js';
@@ -238,8 +240,6 @@ function internalLog(name: string): ResolvedTopic {
 }
 
 const MAX_NODE_ID = 2 ** 31 - 1;
-/** The longest timer: 24 days. */
-const MAX_TIMER_MS = 2 ** 31 - 1;
 const MIB = 1024 * 1024;
 /** The default rates, which hold for all nodes of a disk together. Any other value holds for each node. */
 export const DISK_RATES = { scrubBytesPerSecond: 16 * MIB, repairBytesPerSecond: 32 * MIB };
@@ -382,6 +382,7 @@ export function resolveNodeOptions(options: NodeOptions): ResolvedNodeOptions {
     store: options.store ?? {},
     onEvent: options.onEvent ?? warnOfCallbackErrors,
   };
+  checkNames(options, [...Object.keys(resolved), 'objectStore']);
   for (const problemOf of Object.values(RULES)) {
     const problem = problemOf(resolved, options);
     if (problem) throw invalid(problem);
@@ -390,6 +391,12 @@ export function resolveNodeOptions(options: NodeOptions): ResolvedNodeOptions {
   asConfig('store', () => resolveStoreOptions(resolved.store));
   const objectStore = options.objectStore === undefined ? undefined : openObjectStore(options.objectStore);
   return Object.freeze({ ...resolved, objectStore });
+}
+
+/** A misspelled `rack` or `accessFile` would leave the node without a protection that its owner counts on. */
+function checkNames(options: NodeOptions, known: readonly string[]): void {
+  const [unknown] = Object.entries(options).find(([name, value]) => value !== undefined && !known.includes(name)) ?? [];
+  if (unknown !== undefined) throw invalid(`there is no option "${unknown}"${didYouMean(unknown, known)}`);
 }
 
 function resolveIntegers(options: NodeOptions): Pick<ResolvedNodeOptions, IntegerName> {

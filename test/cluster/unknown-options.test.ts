@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, onTestFinished, test, vi } from 'vitest';
-import { Node, type NodeEvent } from '../../src/main.js';
+import { expect, test } from 'vitest';
+import { Node } from '../../src/main.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 
 const options = () => ({
@@ -14,6 +14,8 @@ const options = () => ({
 });
 
 test.each([
+  ['rak', 'a', 'rack'],
+  ['electionMS', 500, 'electionMs'],
   ['accesFile', 'acl.yaml', 'accessFile'],
   ['access_file', 'acl.yaml', 'accessFile'],
   ['accessFiel', 'acl.yaml', 'accessFile'],
@@ -22,7 +24,7 @@ test.each([
   ['authorizer', () => false, 'authorize'],
   ['userFile', 'users.yaml', 'usersFile'],
   ['TLS', { certFile: 'a', keyFile: 'b', caFile: 'c' }, 'tls'],
-])('a node does not start if ignoring %s would leave it unprotected', async (name, value, meant) => {
+])('a node refuses the option %s before it touches its folder', async (name, value, meant) => {
   const given = { ...options(), [name]: value };
   await expect(Node.start(given)).rejects.toMatchObject({
     code: 'INVALID_CONFIG',
@@ -31,19 +33,8 @@ test.each([
   expect(existsSync(given.dataDirectory)).toBe(false);
 });
 
-test('unknown options that do not leave the node unprotected cause only a warning', async () => {
-  const emitWarning = vi.spyOn(process, 'emitWarning').mockReturnValue();
-  onTestFinished(() => emitWarning.mockRestore());
-  const events: NodeEvent[] = [];
-  const unknown = { electionMS: 500, users: { a: 'b' }, ttl: 5, accessLogFile: 'log', authorizer: () => true };
-  const known = { authorize: () => true, onEvent: (event: NodeEvent) => events.push(event) };
-  const node = await Node.start({ ...options(), ...unknown, ...{ unset: undefined }, ...known });
+test('an unknown option passes if it is undefined, and a node takes its own options again', async () => {
+  const node = await Node.start({ ...options(), ...{ unset: undefined } });
   await node.close();
-
-  const warned = events.filter(({ event }) => event === 'unknown-option');
-  expect(warned.map(({ details }) => details['option'])).toEqual(Object.keys(unknown));
-  expect(emitWarning).toHaveBeenCalledWith(
-    'Node.start ignores the unknown option "electionMS"; did you mean "electionMs"?',
-    { code: 'VARVE_UNKNOWN_OPTION' },
-  );
+  await (await Node.start(node.options)).close();
 });

@@ -5,4 +5,7 @@
  * beginnings of the pinned facts that no longer hold, as public-surface.test.ts prints them. A change of behavior breaks no fact.
  * @type {Record<string, string[]>}
  */
-export const INTENDED_BREAKS = {};
+export const INTENDED_BREAKS = {
+  read_uncommitted: [],
+  'unknown-option': [],
+};

@@ -137,8 +137,6 @@ export const EVENTS = {
   'twin-refused': "A process with a copy of a connected node's directory tried to connect. Stop it",
   'two-replicas': 'A topic was created with two replicas, so it pauses whenever either is down',
   'unclean-recovery': 'A leader was elected that may lack acknowledged records',
-  'unknown-option':
-    '`Node.start` ignored an option, and emitted a process warning. A misspelled `accessFile`, `authorize`, `usersFile` or `tls` fails instead',
   'unknown-topics': 'The `directories` belong to no known topic. They are kept but not served',
   'waiting-for-peers': 'At the first start, the node waits for those in `missing`',
   'whole-again': 'That replica has caught up, and votes again',

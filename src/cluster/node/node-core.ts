@@ -38,7 +38,7 @@ import { StalledApplications } from '../health/stalled-applications.js';
 import { Channels, type ClientDenials } from '../machine/channels.js';
 import { HostedMachines } from '../machine/hosted-machines.js';
 import { MachineHandles } from '../machine/machine-handles.js';
-import type { Address, NodeOptions, ResolvedNodeOptions } from '../node-options.js';
+import type { Address, ResolvedNodeOptions } from '../node-options.js';
 import { Cluster } from '../partition/cluster.js';
 import { loadCodecPackages } from '../../record/codec-packages.js';
 import { isTiered } from '../partition-settings.js';
@@ -54,7 +54,6 @@ import type { NodeStatus } from '../status.js';
 import { STORE_CHANNEL } from '../tier/cluster-store.js';
 import { OBJECT_CHECK_CHANNEL } from '../tier/object-audit.js';
 import { Tiering } from '../tier/tiering.js';
-import { checkUnknownOptions } from '../unknown-options.js';
 import { SharedPort } from '../../rpc/shared-port.js';
 import { UNFINISHED_FILE, unfinished } from '../wire/founding.js';
 import { ACCESS_CHANNEL, ClusterAccess } from './cluster-access.js';
@@ -175,18 +174,13 @@ export class NodeCore {
   }
 
   /** Opens the data directory. @returns a function that builds the core for a `Node`, after which `start` must be called */
-  static async open(
-    options: NodeOptions,
-    given: ResolvedNodeOptions,
-    runtime: NodeRuntime,
-  ): Promise<(node: Node) => NodeCore> {
+  static async open(given: ResolvedNodeOptions, runtime: NodeRuntime): Promise<(node: Node) => NodeCore> {
     const failures = new LastingFailures(runtime.environment);
     const onEvent = (event: NodeEvent): void => {
       failures.note(event);
       given.onEvent(event);
     };
     const resolved = Object.freeze({ ...given, onEvent });
-    checkUnknownOptions(options, resolved);
     await checkHold(resolved.featureLevel, (name) => runtime.storage.readSideFile(resolved.dataDirectory, name));
     loadCodecPackages();
     const { clusterId, nodeId, formatIfMissing } = resolved;

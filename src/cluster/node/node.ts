@@ -81,10 +81,9 @@ export class Node {
     const onEvent: typeof checked.onEvent =
       runtime === undefined ? (event) => callSafely(() => checked.onEvent(event)) : checked.onEvent;
     const resolved = { ...checked, onEvent };
-    const given = { ...options };
     runtime ??= (await import('./node-runtime.js')).systemRuntime;
     const openCore = runtime.openCore as typeof NodeCore.open;
-    const node = new Node(await openCore(given, resolved, runtime));
+    const node = new Node(await openCore(resolved, runtime));
     await node.#core.start();
     return node;
   }
