@@ -4,6 +4,7 @@
  */
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
+import { CsvError, parse } from 'csv-parse/sync';
 import { packageRoot } from '../../harness/package-root.js';
 import { VarveError } from '../../src/errors/errors.js';
 import { quoted } from '../../src/input/terminal-text.js';
@@ -17,6 +18,12 @@ const TITLE_LINES = 10;
 const PROBED_ROWS = 200;
 /** How deep an export may nest its array. Elasticsearch's is at hits.hits. */
 const EXPORT_DEPTH = 4;
+const CSV_DIALECT = {
+  delimiter: [',', ';', '\t'],
+  record_delimiter: '\n',
+  relax_quotes: true,
+  relax_column_count: true,
+};
 
 export interface Events {
   readonly events: string[];
@@ -158,15 +165,18 @@ function csvEvents(all: readonly string[]): Events {
 /** Splits CSV text into verbatim rows. A quote opens a field only at its start (RFC 4180), after a comma, semicolon or tab. */
 function csvRows(text: string, path: string): string[] {
   const rows: string[] = [];
-  let start = 0;
-  for (const { 0: token, 1: closing, index } of text.matchAll(/(?<=^|[,;\t\n])"[^"]*(?:""[^"]*)*("?)|\n/g)) {
-    if (closing === '')
-      throw invalid(`${path}:${text.slice(0, index).split('\n').length}: a quoted field is not closed`);
-    if (token !== '\n') continue;
-    rows.push(text.slice(start, index));
-    start = index + 1;
+  const keep = (row: unknown): null => {
+    rows.push((row as { raw: string }).raw);
+    return null;
+  };
+  try {
+    parse(text, { ...CSV_DIALECT, raw: true, on_record: keep });
+  } catch (error) {
+    if (!(error instanceof CsvError) || error.code !== 'CSV_QUOTE_NOT_CLOSED') throw error;
+    // The library names the last line of the file. The row that is not closed follows those that were read.
+    throw invalid(`${path}:${rows.join('').split('\n').length}: a quoted field is not closed`);
   }
-  return [...rows, text.slice(start)].filter((row) => row.trim() !== '');
+  return rows.map((row) => row.replace(/\n$/, '')).filter((row) => row.trim() !== '');
 }
 
 function invalid(message: string): VarveError {

@@ -1,4 +1,5 @@
 /** The list of measurements for spreadsheets and scripts (RFC 4180): a line for each round, and one for all rounds together. */
+import { stringify } from 'csv-stringify/sync';
 import { environmentLabel } from '../plan/environments.js';
 import { batchName } from '../plan/plan.js';
 import type { Measurement } from '../result/measurement.js';
@@ -30,8 +31,13 @@ export function resultCsv(result: BenchResult): string {
     ),
   ];
   const head = [...new Set([...COLUMNS, ...lines.flatMap((line) => Object.keys(line))])];
-  const rows = lines.map((line) => head.map((column) => line[column] ?? ''));
-  return [head, ...rows].map((row) => `${row.join(',')}\r\n`).join('');
+  return stringify(lines, {
+    header: true,
+    columns: head,
+    record_delimiter: 'windows',
+    quoted_match: /[\r\n]/,
+    cast: { boolean: String },
+  });
 }
 
 function keyOf({ settings, environment, load }: Measurement): Line {

@@ -18,7 +18,7 @@ const MIN_WAIT_MS = 20;
  */
 export const FIRST_WAIT_MS = 10_000;
 /** The longest single timer; longer waits take several. */
-const MAX_TIMER_MS = 3_600_000;
+const LOOK_AGAIN_MS = 3_600_000;
 /** Kafka's name for a client without a login. */
 const ANONYMOUS = 'ANONYMOUS';
 const LIMITS = { produce: 'produceBytesPerSecond', consume: 'consumeBytesPerSecond' } as const;
@@ -236,7 +236,7 @@ export class ClientQuota {
       else sleep();
     };
     const sleep = (): void => {
-      timer = environment.after(Math.min(Math.max(1, Math.ceil(leftMs())), MAX_TIMER_MS), look);
+      timer = environment.after(Math.min(Math.max(1, Math.ceil(leftMs())), LOOK_AGAIN_MS), look);
     };
     sleep();
     const waiting = { done: new Promise<void>((done) => (resolve = done)), end };

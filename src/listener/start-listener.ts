@@ -1,4 +1,5 @@
 /** A broker's life cycle on a node: check its state machines, listen, open its state in the background, and close with the node. */
+import { MAX_TIMER_MS } from '../concurrency/timer-limit.js';
 import { asError } from '../diagnostics/callback-errors.js';
 import { type Address, type Node, retry, sleep, VarveError } from '../main.js';
 import { checkInteger } from '../errors/arguments.js';
@@ -7,7 +8,6 @@ import { BrokerListener, type ListenerOptions } from './listener.js';
 
 /** How long closing waits by default for `BrokerService.finish`, which may need a quorum. The rest is cleaned up when the node's sessions end. */
 const FINISH_MS = 2000;
-const MAX_TIMER_MS = 2 ** 31 - 1;
 
 /** A broker's open port. */
 export interface RunningListener {

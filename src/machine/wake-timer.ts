@@ -2,11 +2,10 @@
  * Fires a state machine's timers from its leader. When the next timer is due, the leader appends a time entry, whose
  * timestamp fires the timer on every replica.
  */
+import { MAX_TIMER_MS } from '../concurrency/timer-limit.js';
 import type { Environment, Timer } from '../system/environment.js';
 import type { LeaderClock } from './leader-clock.js';
 
-/** The longest timer delay; Node.js fires longer timers immediately. */
-const MAX_TIMER_MS = 0x7fff_ffff;
 /** The delay before a refused time entry is appended again. */
 const RETRY_MS = 1000;
 

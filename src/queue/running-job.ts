@@ -4,13 +4,11 @@
  * The shard alone decides who holds a message. The signal only tells the handler to give up, so a result is sent even after an abort,
  * and the shard ignores it if the delivery has ended.
  */
+import { MAX_TIMER_MS } from '../concurrency/timer-limit.js';
 import { type Environment, type Timer, VarveError } from '../main.js';
 import type { Job } from './contract/worker-types.js';
 import { retryLater } from './running-handlers.js';
 import type { HeldDelivery } from './shard-session.js';
-
-/** The longest delay of a timer. Node.js fires a timer with a longer one at once. */
-export const MAX_TIMER_MS = 2 ** 31 - 1;
 
 export class RunningJob {
   /** What the handler gets. It is the delivery itself with added members, since `commit` would not accept a wrapper. */

@@ -5,6 +5,7 @@
  *
  * That holds for a reader with `zeroCopy`. Any other gets a copy, which it may change, and which is therefore kept once it is made.
  */
+import { LRUCache } from 'lru-cache';
 import { decodeMessage } from './contract/message-format.js';
 import type { Message } from './contract/types.js';
 
@@ -19,10 +20,10 @@ export type StoredMessage = Buffer | Buffer[];
 
 const joinedByPieces = new WeakMap<Buffer[], WeakRef<ArrayBufferLike>>();
 /**
- * Reassembled messages by content fingerprint, oldest first. Each shard has its own copy of a message, so only the
+ * Reassembled messages by content fingerprint. Each shard has its own copy of a message, so only the
  * content shows that two are the same.
  */
-const joinedByFingerprint = new Map<string, WeakRef<ArrayBufferLike>>();
+const joinedByFingerprint = new LRUCache<string, WeakRef<ArrayBufferLike>>({ max: MAX_FINGERPRINTS });
 
 /** Like `Buffer.concat`, but equal messages get the same memory. */
 export function joinPieces(pieces: Buffer[]): Buffer {
@@ -40,7 +41,6 @@ function findOrJoin(pieces: Buffer[]): ArrayBufferLike {
   const joined = Buffer.allocUnsafeSlow(length);
   pieces.reduce((at, piece) => at + piece.copy(joined, at), 0);
   joinedByFingerprint.set(fingerprint, new WeakRef(joined.buffer));
-  if (joinedByFingerprint.size > MAX_FINGERPRINTS) joinedByFingerprint.delete(joinedByFingerprint.keys().next().value!);
   return joined.buffer;
 }
 

@@ -7,6 +7,7 @@
  *   runs on after its job has ended  its signal is aborted, and it still counts towards the concurrency
  *   runs on past a stop's deadline   its signal is aborted, and the job returns to the queue without counting as a failure
  */
+import { MAX_TIMER_MS } from '../concurrency/timer-limit.js';
 import { type NodeEvent, VarveError } from '../main.js';
 import { asError, callSafely } from '../diagnostics/callback-errors.js';
 import { check, checkFields, FUNCTION, integer } from '../errors/arguments.js';
@@ -16,7 +17,7 @@ import { type Lifetime, Signal } from './contract/waiting.js';
 import type { Job, JobHandler, QueueWorker, WorkOptions } from './contract/worker-types.js';
 import { isExpectedRefusal, RETRY_MS } from './reconnecting-consumer.js';
 import { RunningHandlers } from './running-handlers.js';
-import { MAX_TIMER_MS, RunningJob } from './running-job.js';
+import { RunningJob } from './running-job.js';
 import type { HeldDelivery } from './shard-session.js';
 
 const STOP_MS = 30_000;

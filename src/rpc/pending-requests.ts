@@ -2,6 +2,7 @@
  * The requests of one connection that await a reply, by correlation id, with their deadlines. Each fails once or succeeds
  * once: OUTCOME_UNKNOWN if it left and may have changed something, otherwise TIMEOUT or CONNECTION_LOST.
  */
+import { MAX_TIMER_MS } from '../concurrency/timer-limit.js';
 import type { Environment, Timer } from '../system/environment.js';
 import { type ErrorCode, VarveError } from '../errors/errors.js';
 import { FrameType } from './protocol.js';
@@ -24,8 +25,6 @@ export const NO_BYTES: Buffer = Buffer.alloc(0);
 
 /** The minimum interval between checks for expired requests. */
 const SWEEP_MS = 100;
-/** The longest timer delay. Node.js fires longer timers at once. */
-const MAX_TIMER_MS = 0x7fff_ffff;
 const MAX_ID = 0xffff_ffff;
 
 /** The request types that may have taken effect even if no reply arrived. */

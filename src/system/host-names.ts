@@ -9,6 +9,7 @@
 import type { LookupAddress } from 'node:dns';
 import type { LookupFunction, Socket } from 'node:net';
 import { basename } from 'node:path';
+import { LRUCache } from 'lru-cache';
 import { type Environment, systemEnvironment } from './environment.js';
 import { builtin } from './package-files.js';
 
@@ -45,8 +46,7 @@ interface Name {
 export class HostNames {
   readonly #resolvers: Resolvers;
   readonly #environment: Environment;
-  /** Least recently used first. */
-  readonly #names = new Map<string, Name>();
+  readonly #names = new LRUCache<string, Name>({ max: NAMES_MAX });
   /** The lookups that wait to run in this process. */
   readonly #waiting = new Map<(answer: Answer) => void, string>();
   #isResolving = false;
@@ -58,9 +58,7 @@ export class HostNames {
 
   async resolve(host: string): Promise<Answer> {
     const name = this.#names.get(host) ?? {};
-    this.#names.delete(host);
     this.#names.set(host, name);
-    if (this.#names.size > NAMES_MAX) this.#names.delete(this.#names.keys().next().value!);
     name.pending ??= { since: this.#environment.monotonic(), answer: this.#refresh(host, name) };
     const { since, answer } = name.pending;
     const { addresses } = name;
@@ -74,7 +72,7 @@ export class HostNames {
 
   /** What is wrong with the lookups of a name, as a clause to append to a failed connection's message. Empty if nothing is. */
   problem(host: string): string {
-    const { pending, addresses, error } = this.#names.get(host) ?? {};
+    const { pending, addresses, error } = this.#names.peek(host) ?? {};
     const waitedMs = pending ? Math.round(this.#environment.monotonic() - pending.since) : 0;
     const used = addresses ? `, so its last address ${addresses[0]!.address} was used` : '';
     if (waitedMs >= FRESH_WAIT_MS)

@@ -1,6 +1,7 @@
 /** One node of a test cluster with its listeners, through any number of kills and restarts. */
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
+import { MAX_TIMER_MS } from '../concurrency/timer-limit.js';
 import type { RunningListener } from '../listener/start-listener.js';
 import { systemRuntime } from '../cluster/node/node-runtime.js';
 import { Node, type NodeOptions, type PeerOptions, type Store } from '../main.js';
@@ -44,7 +45,7 @@ export class TestNode {
     this.host.isDown = false;
     const node = await Node.start(this.#nodeOptions(plan), runtime);
     this.node = node;
-    const opening: (() => unknown)[] = [() => node.cluster.sync({ timeoutMs: 2 ** 31 - 1 })];
+    const opening: (() => unknown)[] = [() => node.cluster.sync({ timeoutMs: MAX_TIMER_MS })];
     for (const [name, options] of plan.options.listeners) {
       const loaded = plan.loaded.get(name)!;
       const { listen = { host: LOOPBACK, port: 0 } } = options;

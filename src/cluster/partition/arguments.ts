@@ -1,4 +1,5 @@
 /** Checks the arguments of the broker API and fills in their defaults. Every refusal is INVALID_ARGUMENT. */
+import { MAX_TIMER_MS } from '../../concurrency/timer-limit.js';
 import { checkSignal } from '../../concurrency/abort.js';
 import { checkExpectedOffset } from '../../log/expected-offset.js';
 import type { Isolation } from '../../log/log.js';
@@ -9,8 +10,6 @@ import type { AppendOptions, EndTransactionOptions, ReadLimits, WaitOptions } fr
 
 export const DEFAULT_TIMEOUT_MS = 30_000;
 const DEFAULT_MAX_BYTES = 1024 * 1024;
-/** The longest timeout, since Node.js fires longer timers at once. */
-const MAX_MS = 0x7fff_ffff;
 
 export const LIMIT_NAMES = ['maxBytes', 'isolation', 'fromFollower'];
 export const WAIT_NAMES = ['minBytes', 'maxWaitMs', 'signal'];
@@ -19,7 +18,7 @@ const APPEND_NAMES = ['acks', 'timeoutMs', 'expectedOffset', 'signal'];
 const MARKER_NAMES = ['producerId', 'producerEpoch', 'coordinatorEpoch', 'result', 'timeoutMs'];
 
 export function timeoutOf({ timeoutMs = DEFAULT_TIMEOUT_MS }: { readonly timeoutMs?: number }): number {
-  return checkInteger('timeoutMs', timeoutMs, 1, MAX_MS);
+  return checkInteger('timeoutMs', timeoutMs, 1, MAX_TIMER_MS);
 }
 
 export function isolationOf(isolation: Isolation = 'read_uncommitted'): Isolation {
@@ -71,7 +70,7 @@ export function waitOptions({
   checkSignal(signal);
   return {
     minBytes: checkInteger('minBytes', minBytes, 0),
-    maxWaitMs: checkInteger('maxWaitMs', maxWaitMs, 0, MAX_MS),
+    maxWaitMs: checkInteger('maxWaitMs', maxWaitMs, 0, MAX_TIMER_MS),
   };
 }
 

@@ -5,6 +5,7 @@
  * A long poll waits for the high watermark to move, never by polling.
  */
 
+import { MAX_TIMER_MS } from '../../concurrency/timer-limit.js';
 import { abortable, checkSignal } from '../../concurrency/abort.js';
 import { crc32c } from '../../disk/addon.js';
 import type { SegmentFile } from '../../disk/disk.js';
@@ -37,8 +38,6 @@ const DEFAULT_MAX_BYTES = 1024 * 1024;
 const MAX_DECODED_BYTES = 64 * 1024 * 1024;
 /** Bytes prefetched at a time when scanning a segment. */
 const WARM_BYTES = 1024 * 1024;
-/** The longest timer delay; Node.js fires longer timers immediately. */
-const MAX_TIMER_MS = 0x7fff_ffff;
 
 export interface ReadableLog {
   readonly name: string;

@@ -4,6 +4,7 @@
  *
  * With a prefetch of 0, it holds nothing in advance: it consumes from the engine only while a `pull` waits.
  */
+import { MAX_TIMER_MS } from '../../../concurrency/timer-limit.js';
 import { invariant, type Timer } from '../../../main.js';
 import { SequenceMap } from '../../../queue/contract/sequence-map.js';
 import type {
@@ -25,7 +26,6 @@ import { type MessageFilter, SELECTOR_STEPS } from './selector.js';
 
 /** The resource that the error message names when a connection exceeds its limit on retained memory. */
 export const RETAINED = 'the consumers and open transactions of this connection';
-const MAX_TIMER_MS = 2 ** 31 - 1;
 /** Estimated memory of consuming from one queue, and of a page of messages that a browser or a pull scans. */
 const BYTES = { source: 1024, filteredSource: 16 * 1024, page: 2 ** 20 };
 /** The memory overhead of moving one message to the dead-letter queue. */

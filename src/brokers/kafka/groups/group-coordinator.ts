@@ -1,4 +1,5 @@
 /** One node's group coordinator: finds the leader of a group for each request, and cleans up the partitions that it leads. */
+import { MAX_TIMER_MS } from '../../../concurrency/timer-limit.js';
 import type { RunningMachine } from '../../../main.js';
 import { groupConfigOf } from '../configs/broker-configs.js';
 import { checkCapacity } from '../coordinator/capacity.js';
@@ -7,7 +8,7 @@ import { type StoredTopic, storedTopic } from '../../../topic-access/stored-topi
 import { Errors, KafkaError } from '../protocol/errors.js';
 import type { AclOperation, Broker, RequestContext } from '../server/contract.js';
 import { cleanUp } from './clean-up.js';
-import { GroupLeader, TIMER_MAX_MS } from './group-leader.js';
+import { GroupLeader } from './group-leader.js';
 import type { GroupMachine } from './machine/group-machine.js';
 import { additionOf, type Growth } from './machine/sizes.js';
 
@@ -29,7 +30,7 @@ export class GroupCoordinator {
     const { environment } = broker.node;
     const timers = [
       environment.every(ADOPT_INTERVAL_MS, () => this.#loadedLeaders()),
-      environment.every(Math.min(broker.options.offsetsRetentionCheckMs, TIMER_MAX_MS), () => this.#cleanUpAll()),
+      environment.every(Math.min(broker.options.offsetsRetentionCheckMs, MAX_TIMER_MS), () => this.#cleanUpAll()),
     ];
     for (const timer of timers) timer.unref();
     const unwatch = environment.testClock?.watch(() => this.#cleanUpAll());

@@ -3,15 +3,13 @@
  * that wait for a rebalance. A heartbeat only restarts a timer. A new leader gives every member a full session, so a change of
  * coordinator causes no rebalance.
  */
+import { MAX_TIMER_MS } from '../../../concurrency/timer-limit.js';
 import type { Environment, RunningMachine, Timer } from '../../../main.js';
 import { coordinatorError } from '../coordinator/coordinator-topic.js';
 import { KafkaError } from '../protocol/errors.js';
 import type { GroupCommand, Leave } from './machine/commands.js';
 import type { GroupMachine, GroupObserver } from './machine/group-machine.js';
 import type { MachineClock } from '../../../conventions/log-time.js';
-
-/** Node.js treats a longer delay as 1 ms. */
-export const TIMER_MAX_MS = 0x7fff_ffff;
 
 /** The memory limit of issued member ids. Beyond it the oldest is dropped, and its client must ask for a new id. */
 const ISSUED_BYTES_MAX = 4 * 1024 * 1024;
@@ -147,7 +145,7 @@ export class GroupLeader implements GroupObserver {
     if (this.#hasResigned) return;
     const key = sessionKey(groupId, memberId);
     this.#environment.cancel(this.#sessions.get(key));
-    const timer = this.#environment.after(Math.min(timeoutMs, TIMER_MAX_MS), () => this.#expire(groupId, memberId));
+    const timer = this.#environment.after(Math.min(timeoutMs, MAX_TIMER_MS), () => this.#expire(groupId, memberId));
     timer.unref();
     this.#sessions.set(key, timer);
   }

@@ -1,4 +1,5 @@
 /** Regex subscriptions of KIP-848. Matches are cached, so a pattern is recompiled only when there is a new topic. */
+import { LRUCache } from 'lru-cache';
 import { matchNames } from '../coordinator/pattern.js';
 import { isInternal } from '../data/topics.js';
 import type { RequestContext } from '../server/contract.js';
@@ -9,8 +10,11 @@ const CACHED_NAMES_MAX = 250_000;
 const PATTERN_NAMES = 1000;
 
 export class TopicPatterns {
-  /** By pattern, least recently used first: whether each topic matched. */
-  readonly #cache = new Map<string, ReadonlyMap<string, boolean>>();
+  /** By pattern: whether each topic matched. A single pattern is kept however many topics there are. */
+  readonly #cache = new LRUCache<string, ReadonlyMap<string, boolean>>({
+    maxSize: CACHED_NAMES_MAX,
+    sizeCalculation: ({ size }) => Math.min(size + PATTERN_NAMES, CACHED_NAMES_MAX),
+  });
 
   /** The topics whose whole name matches, sorted. @throws KafkaError INVALID_REGULAR_EXPRESSION */
   async match(pattern: string, { node, budget }: RequestContext): Promise<string[]> {
@@ -22,11 +26,7 @@ export class TopicPatterns {
     if (known === undefined || fresh.length > 0) {
       for (const [i, matches] of (await matchNames(pattern, fresh, budget)).entries()) results.set(fresh[i]!, matches);
     }
-    this.#cache.delete(pattern);
     this.#cache.set(pattern, results);
-    while (this.#cache.size > Math.max(1, CACHED_NAMES_MAX / (names.length + PATTERN_NAMES))) {
-      this.#cache.delete(this.#cache.keys().next().value!);
-    }
     return names.filter((name) => results.get(name)).sort();
   }
 }
