@@ -95,7 +95,6 @@ export function benchCommand(): Command {
     .option('--compression <list>', 'any of none, gzip, snappy, lz4, zstd')
     .option('--size <list>', 'record sizes: 100, 1k')
     .option('--rounds <n>', 'how often each setting is measured (default: more often where the result is unclear)')
-    .option('--repeats <n>', 'the same as --rounds')
     .option('--seconds <s>', 'length of one measurement')
     .option('--warmup <s>', 'warm-up before each measurement')
     .option('--producers <list>', 'numbers of producers, one connection each')

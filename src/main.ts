@@ -163,7 +163,6 @@ export type {
   MemoryUsage,
 } from './cluster/status.js';
 export type { MemoryAccount } from './cluster/node/memory-account.js';
-export { BROKER_SAFETY_LEVEL } from './conventions/features.js';
 export { isReservedTopicName } from './controller/internal-topics.js';
 export type { FlushMode, JournalStats, SegmentStats, Shortage } from './disk/disk.js';
 export { type FailingKind, Trace, type TraceEvent, type TraceFault, type TraceKind } from './disk/trace.js';

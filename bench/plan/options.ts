@@ -55,7 +55,7 @@ export const VALUE_FLAGS = [
 export const SWITCHES = ['simulatePowerCut', 'kill', 'curves'] as const;
 
 /** Raw flag values. Commander sets `kill` and `curves` to true unless there is a --no-… flag. */
-export type BenchFlags = { readonly [Name in (typeof VALUE_FLAGS)[number] | 'repeats']?: string } & {
+export type BenchFlags = { readonly [Name in (typeof VALUE_FLAGS)[number]]?: string } & {
   readonly [Name in (typeof SWITCHES)[number]]?: boolean;
 };
 
@@ -79,10 +79,7 @@ export function planFrom(flags: BenchFlags, remote?: RemoteKind, isScenario = fa
   const presetName = flags.preset ?? (remote === undefined && !question ? 'default' : 'start');
   const preset = named('--preset', () => parseChoice(presetName, Object.keys(PRESETS) as PresetName[]));
   const { about: _, extraRounds, firstLoadSeconds, oneChange, ...base } = question ? MAIN_TABLE : PRESETS[preset];
-  if (flags.rounds !== undefined && flags.repeats !== undefined) {
-    throw invalid('--rounds and --repeats are synonyms: give only one');
-  }
-  const rounds = flags.rounds ?? flags.repeats;
+  const { rounds } = flags;
   const producers = numbersOf('--producers', flags.producers, 1, MAX_PRODUCERS);
   // In a preset, a single number of producers belongs to the plan, and the main table has one.
   const variants = variantsFrom(flags, remote, question || producers?.length !== 1 ? producers : undefined);

@@ -11,7 +11,7 @@ const ROW_FLAGS = ['batch', 'compression', 'size', 'partitions', 'replicas', 'li
 /** The flags that only a question has. */
 export const QUESTION_FLAGS = ['minInsync', 'idempotence', 'farReplica'] as const;
 /** The flags that ask for a preset. */
-const PRESET_FLAGS = ['preset', 'rounds', 'repeats', 'survival'] as const;
+const PRESET_FLAGS = ['preset', 'rounds', 'survival'] as const;
 /** The flags that describe a load of the user's own. */
 const LOAD_FLAGS = ['rate', 'producers', 'processes', 'p99', 'keys'] as const;
 

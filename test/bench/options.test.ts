@@ -143,7 +143,6 @@ describe('a bad flag is refused, by name', () => {
     [{ size: '10' }, /--size/],
     [{ size: '' }, /--size: invalid list/],
     [{ rounds: '0' }, /--rounds: invalid value "0"/],
-    [{ rounds: '3', repeats: '3' }, /--rounds and --repeats/],
     [{ seconds: 'soon' }, /--seconds: invalid duration "soon"/],
     [{ producers: '1000' }, /--producers/],
     [{ window: '1e9' }, /--window/],

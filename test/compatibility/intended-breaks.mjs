@@ -8,4 +8,7 @@
 export const INTENDED_BREAKS = {
   read_uncommitted: [],
   'unknown-option': [],
+  BROKER_SAFETY_LEVEL: ['export varve BROKER_SAFETY_LEVEL', 'type BROKER_SAFETY_LEVEL'],
+  '--repeats': ['command varve bench --repeats'],
+  '--accept': [],
 };

@@ -8,8 +8,6 @@ export class Findings {
   readonly #accept: readonly string[];
   readonly #keepGoing: boolean;
   readonly #onFound: (finding: TargetFinding) => void;
-  /** The names that an earlier release gave to findings, by their names today. */
-  readonly #aliases = new Map<string, Set<string>>();
 
   /** @param onFound gets each new finding that is not accepted */
   constructor(accept: readonly string[], keepGoing: boolean, onFound: (finding: TargetFinding) => void = () => {}) {
@@ -22,16 +20,12 @@ export class Findings {
     return this.all.some((finding) => finding.name === name);
   }
 
-  alias(name: string, released: string): void {
-    this.#aliases.set(name, (this.#aliases.get(name) ?? new Set<string>()).add(released));
-  }
-
   accepts(name: string): boolean {
     return this.#accept.some((accepted) => this.#covers(accepted, name));
   }
 
   #covers(accepted: string, name: string): boolean {
-    return [name, ...(this.#aliases.get(name) ?? [])].some((one) => `${one}:`.startsWith(`${accepted}:`));
+    return `${name}:`.startsWith(`${accepted}:`);
   }
 
   /** Keeps the first finding of each name. A failure of the tool cannot be accepted. */

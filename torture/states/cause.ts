@@ -2,7 +2,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { type CrashState, isMetadata, type Loss, lossesOf, undoneBy } from './crash-state.js';
 import { isPossibleOnExt4 } from './ext4.js';
-import { labelOf, type Naming } from './sites.js';
+import { labelOf } from './sites.js';
 
 /** The most smaller states that are considered, including those that ext4 cannot leave. */
 const CANDIDATES_MAX = 500;
@@ -54,8 +54,7 @@ export async function shrink(
 }
 
 /** Names a loss by its operation and file, without the sizes, positions and numbers that differ between runs. */
-export const causeOf = ({ from, range }: Loss, naming: Naming): string =>
-  `${range ? 'torn-' : ''}${labelOf(from.disk, from, naming)}`;
+export const causeOf = ({ from, range }: Loss): string => `${range ? 'torn-' : ''}${labelOf(from.disk, from)}`;
 
 /** The losses of a state, without the writes that ext4 only takes along because its journal has lost something earlier. */
 export function rootLosses(state: CrashState): Loss[] {

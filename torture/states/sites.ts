@@ -30,28 +30,16 @@ export function shapeOf(path: string): string {
   );
 }
 
-/** How a finding names a file, and which frames of a stack can name its site. */
-export interface Naming {
-  file(disk: TracedDisk, path: string): string;
-  frames(stack: readonly string[]): readonly string[];
-}
+const stableName = (disk: TracedDisk, path: string): string =>
+  shapeOf(disk.temporaries.has(path) ? join(dirname(path), 'tmp') : path);
 
-export const STABLE_NAMING: Naming = {
-  file: (disk, path) => shapeOf(disk.temporaries.has(path) ? join(dirname(path), 'tmp') : path),
-  // Frames of libraries that wrap node:fs are skipped, unless the stack has no others, as in such a library's own callback.
-  frames: (stack) => (stack.every(isWrapper) ? stack : stack.filter((frame) => !isWrapper(frame))),
-};
-/** How earlier releases named findings. Users may have listed those names as accepted, so they still match. */
-export const RELEASED_NAMINGS: readonly Naming[] = [
-  // Release 0.5.0 kept the letters of a temporary file's name.
-  { file: (_, path) => withoutNumbers(path), frames: (stack) => stack },
-  // Release 0.6.0 named a site after a wrapper of node:fs.
-  { file: STABLE_NAMING.file, frames: (stack) => stack },
-];
+/** Frames of libraries that wrap node:fs are skipped, unless the stack has no others, as in such a library's own callback. */
+const ownFrames = (stack: readonly string[]): readonly string[] =>
+  stack.every(isWrapper) ? stack : stack.filter((frame) => !isWrapper(frame));
 
 /** The kind of an operation and its file, such as `rename-keyN`. */
-export const labelOf = (disk: TracedDisk, { text, path }: Operation, naming = STABLE_NAMING): string =>
-  `${text.split(' ')[0]}-${path === '.' ? 'directory' : naming.file(disk, path)}`;
+export const labelOf = (disk: TracedDisk, { text, path }: Operation): string =>
+  `${text.split(' ')[0]}-${path === '.' ? 'directory' : stableName(disk, path)}`;
 
 /** The function of a frame, or the file of an anonymous one. */
 function functionOf(frame: string): string {
@@ -59,12 +47,12 @@ function functionOf(frame: string): string {
   return (name ?? basename(frame).replace(/:\d+\)?$/, '')).replace(/[^\w.-]+/g, '_');
 }
 
-function findSites(disk: TracedDisk, naming: Naming): Map<Operation, Site> {
+function findSites(disk: TracedDisk): Map<Operation, Site> {
   const sites = new Map<Operation, Site>();
   const latest = new Map<unknown, { readonly label: string; readonly before: string }>();
   let previous = 'start';
   for (const operation of disk.operations) {
-    const label = labelOf(disk, operation, naming).replace(/tmp[\w.]+/, 'tmp');
+    const label = labelOf(disk, operation).replace(/tmp[\w.]+/, 'tmp');
     const strand = disk.hasThreads ? fileOf(operation) : operation.call?.thread;
     // A new process, such as a command of a script, continues from whatever came last.
     const last = latest.get(strand) ?? { label: disk.hasThreads ? 'start' : previous, before: previous };
@@ -72,7 +60,7 @@ function findSites(disk: TracedDisk, naming: Naming): Map<Operation, Site> {
     const before = last.label === label ? last.before : last.label;
     latest.set(strand, { label, before });
     previous = label;
-    const frames = naming.frames(operation.call?.stack ?? []).slice(0, SITE_FRAMES);
+    const frames = ownFrames(operation.call?.stack ?? []).slice(0, SITE_FRAMES);
     const name = frames.length > 0 ? frames.map(functionOf).join(':') : `after-${before}`;
     const isAppend = 'disk' in operation && operation.isAppend;
     const phase = disk.phases.findLast(({ fromMs }) => fromMs <= operation.atMs)?.name;
@@ -88,15 +76,12 @@ function findSites(disk: TracedDisk, naming: Naming): Map<Operation, Site> {
 const fileOf = (operation: Change | Sync): unknown =>
   'disk' in operation ? (operation.named ?? operation.removed ?? operation.inodes[0]) : operation.inode;
 
-const found = new Map(
-  [STABLE_NAMING, ...RELEASED_NAMINGS].map((naming) => [naming, new WeakMap<TracedDisk, Map<Operation, Site>>()]),
-);
+const found = new WeakMap<TracedDisk, Map<Operation, Site>>();
 
 /** @param disk a disk whose trace has ended */
-export function siteOf(disk: TracedDisk, operation: Operation, naming = STABLE_NAMING): Site {
-  const cache = found.get(naming)!;
-  if (!cache.has(disk)) cache.set(disk, findSites(disk, naming));
-  return cache.get(disk)!.get(operation)!;
+export function siteOf(disk: TracedDisk, operation: Operation): Site {
+  if (!found.has(disk)) found.set(disk, findSites(disk));
+  return found.get(disk)!.get(operation)!;
 }
 
 export type Effect = 'lost' | 'torn' | 'shortened' | 'failed';

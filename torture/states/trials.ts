@@ -11,7 +11,7 @@ import { type CrashState, imageAfter, type Loss } from './crash-state.js';
 import { isPossibleOnExt4 } from './ext4.js';
 import { type Evidence, keepImage } from './kept-image.js';
 import { keepReproducer } from './reproducer.js';
-import { labelOf, type Naming, RELEASED_NAMINGS, SiteCoverage, STABLE_NAMING, siteOf } from './sites.js';
+import { labelOf, SiteCoverage, siteOf } from './sites.js';
 import { StoreSubject } from './store-subject.js';
 import { around, describeState, labelled, lastChangeOf, listSteps, stackLines, stepsOf, suspectsOf } from './story.js';
 import { isMapped, type Recording, type Scene, type Subject } from './subject.js';
@@ -54,25 +54,20 @@ export function sceneOf({ recording, state, majority, favorite, isKill = false }
 }
 
 /** The call site that a finding is named after: that of its first loss, or else of the operation that failed or was interrupted. */
-function placeOf({ recording, state, error }: Trial, losses: readonly Loss[], naming: Naming): string[] {
+function placeOf({ recording, state, error }: Trial, losses: readonly Loss[]): string[] {
   const [first] = losses.map(({ from }) => from).sort((a, b) => a.atMs - b.atMs);
-  if (first) return [siteOf(first.disk, first, naming).name];
+  if (first) return [siteOf(first.disk, first).name];
   const last = error?.write ?? lastChangeOf(recording, state.cutMs);
-  return last ? [labelOf(last.disk, last, naming), siteOf(last.disk, last, naming).name] : [];
+  return last ? [labelOf(last.disk, last), siteOf(last.disk, last).name] : [];
 }
 
-/** The site comes last, so that a name without one, as release 0.4.0 gave it, still accepts the finding. */
-function nameOf(trial: Trial, symptom: Symptom, losses: readonly Loss[], naming = STABLE_NAMING): string {
+/** The site comes last, so that a name without one accepts the finding at every site. */
+function nameOf(trial: Trial, symptom: Symptom, losses: readonly Loss[]): string {
   const { fault, isKill } = trial;
-  const cause = [...new Set(losses.map((loss) => causeOf(loss, naming)))].sort().slice(0, 3).join('+') || 'no-write';
+  const cause = [...new Set(losses.map(causeOf))].sort().slice(0, 3).join('+') || 'no-write';
   // The loss of unsynced writes has one name, whichever stage comes across it.
   const isPlain = !isKill && losses.length > 0 && losses.every(({ from }) => from.failedMs === Infinity);
-  return [
-    isPlain ? 'crash-states' : fault.split(':')[0],
-    classOf(symptom),
-    cause,
-    ...placeOf(trial, losses, naming),
-  ].join(':');
+  return [isPlain ? 'crash-states' : fault.split(':')[0], classOf(symptom), cause, ...placeOf(trial, losses)].join(':');
 }
 
 function restartLine({ script }: Recording): string {
@@ -209,8 +204,6 @@ export class Trials {
     const excuse = this.#excuseFor({ ...trial, state }, symptom);
     const isFailure = excuse === undefined;
     const name = nameOf(trial, symptom, rootLosses(state));
-    for (const naming of RELEASED_NAMINGS)
-      this.#findings.alias(name, nameOf(trial, symptom, rootLosses(state), naming));
     if ((isFailure ? this.#findings : this.warnings).has(name)) return isFailure ? 'failed' : 'warned';
     if (isFailure && !this.#findings.accepts(name)) {
       const { error } = trial;

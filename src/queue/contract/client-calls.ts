@@ -1,6 +1,6 @@
 /**
  * The requests of a queue client (client/) to a node (service/). Each is `[name, ...arguments]`, on the channel `CLIENT_CHANNEL`. Clients of
- * every release keep working, so requests can only be added or extended. Messages travel in their stored form: message-format.ts.
+ * the release before keep working, so what they send must stay readable. Messages travel in their stored form: message-format.ts.
  */
 
 import type { WallTime } from '../../conventions/log-time.js';

@@ -1,7 +1,8 @@
 /** One node with both listeners, for all tests of a file. */
 import { beforeAll, onTestFinished } from 'vitest';
 import { listenOpenWire, listenStomp } from '../../../src/exports/activemq.js';
-import { BROKER_SAFETY_LEVEL, type Node, type NodeOptions } from '../../../src/main.js';
+import { FEATURE_LEVEL } from '../../../src/conventions/features.js';
+import type { Node, NodeOptions } from '../../../src/main.js';
 import { openQueues, type QueueEngine, queueMachines } from '../../../src/queue/main.js';
 import { RawStomp } from '../../clients/activemq/raw-stomp.mjs';
 import { TestCluster, until } from '../../cluster/harness.js';
@@ -38,7 +39,7 @@ export function sharedBroker(options: Partial<NodeOptions> = {}) {
     broker.engine = await openQueues(node, { shards: 2 });
     ports.openwire = (await listenOpenWire(node, { frameTimeoutMs: 120_000 })).port;
     ports.stomp = (await listenStomp(node, { frameTimeoutMs: 120_000 })).port;
-    await until('all features are on', () => node.cluster.view.featureLevel >= BROKER_SAFETY_LEVEL);
+    await until('all features are on', () => node.cluster.view.featureLevel >= FEATURE_LEVEL);
     return () => cluster.close();
   });
   return broker;

@@ -2,7 +2,8 @@
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { takeDelay } from '../../../src/brokers/rocketmq/server/producing.js';
 import { listenRocketmq, type RocketmqListener, rocketmqMachines } from '../../../src/exports/rocketmq.js';
-import { BROKER_SAFETY_LEVEL, type Node, retry } from '../../../src/main.js';
+import { FEATURE_LEVEL } from '../../../src/conventions/features.js';
+import { type Node, retry } from '../../../src/main.js';
 import { openQueues, timerQueue } from '../../../src/queue/main.js';
 import { TestCluster, until } from '../../cluster/harness.js';
 import { type Frame, jsonFrame, messagesIn, sendFields, TestClient } from './client.js';
@@ -29,7 +30,7 @@ beforeAll(async () => {
     authenticationTimeoutMs: 120_000,
   });
   await listener.ready;
-  await until('all features are on', () => node.cluster.view.featureLevel >= BROKER_SAFETY_LEVEL);
+  await until('all features are on', () => node.cluster.view.featureLevel >= FEATURE_LEVEL);
 });
 
 afterAll(async () => {

@@ -133,12 +133,6 @@ threading.Thread(target=save, args=sys.argv[1:2]).start()`;
   );
 });
 
-test('the name that release 0.5.0 gave to a finding on a temporary file is still accepted', async () => {
-  const file = scripts('(umask 77; echo 1 >tmpvalues); mv tmpvalues a; sync .; echo a');
-  const accept = ['crash-states:loss:write-tmpvalues', 'crash-states:loss:torn-write-tmpvalues'];
-  expect(await verdictOf(file, { accept })).toBe('passed');
-});
-
 test.for([
   ['tmpq_x81zkw', 'tmp'],
   ['d/.tmpAb3xYz/data', 'd/.tmp/data'],
