@@ -2,10 +2,8 @@
 import { randomBytes } from 'node:crypto';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { Deliveries } from '../../src/adapters/aedes/deliveries.js';
-import { ROUTES } from '../../src/adapters/aedes/route.js';
 import { SessionQueues } from '../../src/adapters/aedes/session-queues.js';
-import { encode } from '../../src/adapters/host-values.js';
-import { Producer, VarveError } from '../../src/main.js';
+import { VarveError } from '../../src/main.js';
 import { Table } from '../../src/table/main.js';
 import { eventually, sleep, startCluster, until } from '../cluster/harness.js';
 import { sized } from '../size.js';
@@ -271,27 +269,6 @@ test('a repeated write queues a packet once, though sharing has become possible'
   }
   for (const clientId of ['c', 'd']) await queues.remove(clientId, 'a/1');
   expect(await table.keys().all()).toEqual([]);
-});
-
-test('an outage does not count as the silence of a broker of 0.4.0', async () => {
-  const { cluster, a, b } = await start();
-  const heartbeatMs = 60_000;
-  const hasLegacyBrokers = ROUTES.get(a.aedes.mq).watchLegacyBrokers(2 * heartbeatMs);
-  await until('the topic has been searched', () => !hasLegacyBrokers());
-  await using producer = new Producer({ brokers: cluster.brokers });
-  await producer.send({ topic: 'aedes-messages', value: encode({ topic: 'legacy' }) });
-  await until('the old broker is noticed', hasLegacyBrokers);
-  const now = performance.now.bind(performance);
-  let skippedMs = 3 * heartbeatMs;
-  const clock = vi.spyOn(performance, 'now').mockImplementation(() => now() + skippedMs);
-  onTestFinished(() => clock.mockRestore());
-  expect(hasLegacyBrokers()).toBe(true);
-  for (const [i, expected] of [true, true, false].entries()) {
-    const heard = new Promise((resolve) => a.aedes.mq.on(`${i}`, (_, done) => resolve(done())));
-    await Promise.all([heard, b.publish('', { topic: `${i}`, qos: 0 })]);
-    expect(hasLegacyBrokers()).toBe(expected);
-    skippedMs += heartbeatMs;
-  }
 });
 
 test('a broker that restarts with a fixed id reaches a client that has just had its backlog', async () => {

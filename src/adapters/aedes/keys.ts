@@ -12,8 +12,6 @@
  *   w CLIENT                      a will
  *   c CLIENT                      that a connection holds the session, or what the last one was sent: handover.ts
  *   b BROKER                      how far a broker with a fixed id has counted
- *
- * Version 0.4.0 does not see `m`, `n` and `o`, so they are not written while one of its brokers is running.
  */
 import { createHash } from 'node:crypto';
 
