@@ -226,7 +226,7 @@ export interface TimedSegment {
 
 /**
  * One partition on this node: a log of record batches. Programs need `append` and `read`. The members that are marked internal are for
- * Varve's replication, and some of them discard records.
+ * Varve's replication, and some of them discard records. Only Varve implements this interface.
  */
 export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> {
   readonly topic: string;

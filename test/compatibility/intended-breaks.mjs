@@ -11,4 +11,5 @@ export const INTENDED_BREAKS = {
   BROKER_SAFETY_LEVEL: ['export varve BROKER_SAFETY_LEVEL', 'type BROKER_SAFETY_LEVEL'],
   '--repeats': ['command varve bench --repeats'],
   '--accept': [],
+  '`Log`': ['type Store.openLog()<>{} requires'],
 };

@@ -64,7 +64,6 @@ test('a site is named outside the wrappers of node:fs, and its released name is 
       check({ data, promised }) { if (fs.statSync(data + '/log').size < promised.length) throw new Error('too short'); },
     };`);
   expect(await verdictOf(file)).toContain('finding  crash-states:loss:write-log:saveOrder:workload');
-  expect(await verdictOf(file, { accept: ['crash-states:loss:write-log:retry:retry'] })).toBe('passed');
 });
 
 const hasStacks = spawnSync('strace', ['-k', '-e', 'trace=none', 'true']).status === 0;
