@@ -82,8 +82,6 @@ export type { Metric, MetricSource, Sample } from './diagnostics/metric.js';
 export type {
   BrokerSecurity,
   ClientAccess,
-  FullBrokerSecurity,
-  FullClientAccess,
   ServerCertificates,
   ServerTlsOptions,
   TokenLogin,

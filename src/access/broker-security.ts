@@ -9,7 +9,7 @@ import { isToken } from './tokens.js';
 import type { User } from './users.js';
 import type { NodeSecurity } from './node-security.js';
 
-/** What one client may do. Answers are cached, and follow changes of the ACLs. */
+/** What one client may do. Answers are cached, and follow changes of the ACLs. Only Varve implements this interface. */
 export interface ClientAccess {
   /** The client's principal names, as in `AccessRequest`. */
   readonly names: readonly string[];
@@ -30,12 +30,8 @@ export interface ClientAccess {
    * @param operation 'any' after `mayKnow`
    */
   denied(operation: Operation | 'any', resource?: Resource): void;
-}
-
-/** The `ClientAccess` that a node returns. New members go here, since adding them to `ClientAccess` would break its implementers. */
-export interface FullClientAccess extends ClientAccess {
   /** The distinguished name of the client's certificate, unless the client has logged in. @internal */
-  readonly subject?: string | undefined;
+  readonly subject: string | undefined;
   /** Identifies the client to `accessOfPrincipal`. Store it with what will be written later on the client's behalf. */
   readonly principal: string;
   /** Whether the client has the right or one that implies it, as in Kafka. Only a deny rule for this exact right overrides that. */
@@ -49,11 +45,11 @@ export interface FullClientAccess extends ClientAccess {
    * Like `isDenied`, for the many queues that one message may reach: it caches no answer. Undefined if no rule denies the client the
    * operation anywhere. @internal
    */
-  denialsOf?(operation: 'produce' | 'consume'): ((resource: Resource) => boolean) | undefined;
+  denialsOf(operation: 'produce' | 'consume'): ((resource: Resource) => boolean) | undefined;
   /** Whether the client has logged in as a stored user who has this tag now. @internal */
-  hasTag?(tag: string): boolean;
+  hasTag(tag: string): boolean;
   /** Logs that a request of the client has changed a topic or a queue. @param to the new settings @internal */
-  changed?(action: ResourceAction, resource: Resource, to?: object): void;
+  changed(action: ResourceAction, resource: Resource, to?: object): void;
 }
 
 /** Paths of a server's PEM files. */
@@ -80,7 +76,7 @@ export interface TokenLogin {
   /** When the token expires, by the monotonic clock. The caller must end the login then; `accessAt` does not check it. */
   readonly endsAt: number;
   /** The rights of the token's user at this listener and client IP address, like `BrokerSecurity.accessOf`. */
-  accessAt(listener: string, host: string): FullClientAccess;
+  accessAt(listener: string, host: string): ClientAccess;
 }
 
 export interface TokenLogins {
@@ -90,7 +86,7 @@ export interface TokenLogins {
   verify(token: string): Promise<TokenLogin>;
 }
 
-/** The node's users, ACLs and certificate handling, for brokers. See `Node.security`. */
+/** The node's users, ACLs and certificate handling, for brokers. See `Node.security`. Only Varve implements this interface. */
 export interface BrokerSecurity {
   /** The users of `usersFile` and those that the cluster stores, by name; undefined without a file or a stored user. */
   readonly users: ReadonlyMap<string, User> | undefined;
@@ -107,19 +103,13 @@ export interface BrokerSecurity {
    * @throws VarveError INVALID_CONFIG
    */
   watchCertificates(files: ServerTlsOptions, onRead: (certificates: ServerCertificates) => void): () => void;
-}
-
-/** The type of `Node.security`. New members go here, since adding them to `BrokerSecurity` would break its implementers. */
-export interface FullBrokerSecurity extends BrokerSecurity {
   /** Verifies tokens; undefined without a token issuer. @internal */
   readonly tokens: TokenLogins | undefined;
-  /** As `BrokerSecurity.accessOf`. */
-  accessOf(client?: string | X509Certificate, listener?: string, host?: string): FullClientAccess;
   /**
    * The present rights of a client that may have left, on any node. A removed user has none. Await `node.access.whenCurrent()` first.
-   * @param principal a `FullClientAccess.principal`
+   * @param principal a `ClientAccess.principal`
    */
-  accessOfPrincipal(principal: string, listener?: string): FullClientAccess;
+  accessOfPrincipal(principal: string, listener?: string): ClientAccess;
 }
 
 /**
@@ -141,7 +131,7 @@ function clientAccess(
   isMachineTopic: (topic: string) => boolean,
   client: AclClient,
   { principal, listener, isRevoked }: { principal: string; listener: string; isRevoked: () => boolean },
-): FullClientAccess {
+): ClientAccess {
   const { brokerRules } = security;
   const session = new SessionAccess(brokerRules, client, () => false);
   /** Denies revoked clients, and non-administrators on a state machine's topic, which holds resources with their own ACLs. */
@@ -210,9 +200,9 @@ function clientAccess(
   };
 }
 
-export function brokerSecurity(security: NodeSecurity, isMachineTopic: (topic: string) => boolean): FullBrokerSecurity {
+export function brokerSecurity(security: NodeSecurity, isMachineTopic: (topic: string) => boolean): BrokerSecurity {
   const isKnownUser = (names: readonly string[]): boolean => security.users?.has(userOf(names) ?? '') === true;
-  const accessOfPrincipal = (principal: string, listener = 'other'): FullClientAccess => {
+  const accessOfPrincipal = (principal: string, listener = 'other'): ClientAccess => {
     const [wasKnownUser, ...rest] = JSON.parse(principal) as StoredPrincipal;
     const names = rest.filter((each) => typeof each === 'string');
     const client = { ...rest.find((each) => typeof each === 'object'), names };

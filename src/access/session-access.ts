@@ -4,7 +4,7 @@ import { printable } from '../input/terminal-text.js';
 import type { NodeEvent } from '../diagnostics/node-event.js';
 import type { AclClient } from './access-model.js';
 import { type AccessRequest, OPERATIONS, type Operation, type Resource } from './access-rules.js';
-import type { FullClientAccess } from './broker-security.js';
+import type { ClientAccess } from './broker-security.js';
 import { type Deniable, MESSAGE_LOGS } from './grants.js';
 import type { PeerCertificate } from '../rpc/peer-certificate.js';
 import { isInternalTopic, isTopicName } from '../conventions/topic-name.js';
@@ -49,7 +49,7 @@ export interface SessionRules {
 }
 
 type NativeRights = Pick<
-  FullClientAccess,
+  ClientAccess,
   'names' | 'principal' | 'allows' | 'isDenied' | 'denialsOf' | 'denied' | 'changed'
 >;
 
@@ -174,7 +174,7 @@ export class SessionAccess {
   }
 
   /** The client's deny rules, for the handlers of channels. */
-  get denials(): Pick<FullClientAccess, 'isDenied' | 'denied' | 'changed'> {
+  get denials(): Pick<ClientAccess, 'isDenied' | 'denied' | 'changed'> {
     return {
       isDenied: (right, resource) => this.isDenied(right, undefined, resource),
       denied: (operation, resource) => this.denied(NATIVE_LISTENER, operation, resource),

@@ -17,7 +17,7 @@ import { encodeFounding, FOUNDING_FILE, UNFINISHED_FILE } from '../cluster/wire/
 import type { TopicSettings } from '../controller/records.js';
 import { VarveError } from '../errors/errors.js';
 import { FEATURES } from '../conventions/features.js';
-import { ControlKind, type Log, type OwnLog } from '../log/log.js';
+import { ControlKind, type Log } from '../log/log.js';
 import { visitStep } from '../machine/committed-records.js';
 import { runMachine } from '../machine/embedded-machine.js';
 import type { CommittedLog } from '../machine/machine-log.js';
@@ -76,7 +76,7 @@ export class OfflineNode {
   }
 
   /** Opens a log, or creates it, without retention or compaction. */
-  async withLog<T>(name: LogName, settings: TopicSettings, work: (log: OwnLog) => Promise<T>): Promise<T> {
+  async withLog<T>(name: LogName, settings: TopicSettings, work: (log: Log) => Promise<T>): Promise<T> {
     const layout = Object.entries(settings).filter(([key]) => key === 'segmentBytes' || key === 'indexIntervalBytes');
     const options = { ...Object.fromEntries(layout), topicId: name.topicId, replicated: true };
     const log = await this.#store.openOwnLog(name.topic, name.partition, options);
@@ -132,6 +132,7 @@ export async function replay<Machine extends AnyStateMachine>(log: Log, machine:
     start: log.start,
     highWatermark: log.end,
     warm: () => undefined,
+    verifiesFrom: () => false,
     suspect: () => {},
     fileOf: (offset) => log.fileOf(offset),
     viewsFrom: (offset, maxBytes) => log.viewsFrom(offset, maxBytes, 'end'),

@@ -16,7 +16,7 @@ import type { StoredMember, TopicSettings } from '../controller/records.js';
 import { PositionState } from '../controller/position-state.js';
 import { reduceToOneNode } from '../controller/single-node.js';
 import { VarveError } from '../errors/errors.js';
-import type { Log, OwnLog } from '../log/log.js';
+import type { Log } from '../log/log.js';
 import { includes, isMember, isSoleVoter, membersOf, NOBODY } from '../raft/membership.js';
 import type { Configuration, Member } from '../raft/types.js';
 import type { LogName, Store } from '../store/store.js';
@@ -99,7 +99,7 @@ async function continueFrom(store: Store, { dataDirectory, acceptDataLoss }: Sur
   const reports: SurvivingPartition[] = [];
   for (const partition of partitions) {
     for (const [id, directory] of partition.replicas) members.push({ id, directory });
-    const describe = async (log: OwnLog): Promise<SurvivingPartition> => {
+    const describe = async (log: Log): Promise<SurvivingPartition> => {
       const { configuration } = configurationsOf(log, NOBODY, log.topic).at(-1)!;
       members.push(...membersOf(configuration));
       return describeLog(log, configuration, partition, node.self);
@@ -144,7 +144,7 @@ async function continueFrom(store: Store, { dataDirectory, acceptDataLoss }: Sur
  * Saves the latest list of uploaded segments (the remote log) found in a tiered log's uncommitted tail. Making this node the only voter
  * commits that tail, so new replicas will apply the same list.
  */
-async function adoptRemote(log: OwnLog): Promise<void> {
+async function adoptRemote(log: Log): Promise<void> {
   try {
     const remote = scanControls(log, Math.max(log.highWatermark, log.start), log.end).at(-1)?.remote;
     if (remote !== undefined) await log.saveRemote(remote);

@@ -23,8 +23,10 @@ const EVERY_RIGHT: Caller['access'] = {
   allows: () => true,
   mayKnow: () => true,
   isDenied: () => false,
+  hasTag: () => false,
   denialsOf: () => undefined,
   denied: () => {},
+  changed: () => {},
 };
 const REQUEST = { passive: false, exclusive: false };
 

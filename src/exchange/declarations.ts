@@ -203,7 +203,7 @@ export async function declareQueue(host: VirtualHost, request: QueueRequest): Pr
     ? host.streams.declare(qualify(host.name, name), settings, request.arguments, host)
     : host.engine.declare(qualify(host.name, name), withTopicRight(host, settings, request.arguments), owner));
   if (declared.isNew && owner === undefined)
-    host.access.changed?.('created', { type: 'queue', name: declared.queue.name });
+    host.access.changed('created', { type: 'queue', name: declared.queue.name });
   assertMatches(declared.queue);
   const target =
     deadLetterExchange ?? argumentsInForce(declared.queue, host.router.access).get('x-dead-letter-exchange')?.text;
@@ -278,7 +278,7 @@ export async function purgeQueue(host: VirtualHost, name: string, origin: Origin
       `queue.purge not supported by stream queues ${host.describe('queue', name)}`,
     );
   const count = await host.on(queue, host.engine.purge(queue, origin));
-  host.access.changed?.('purged', { type: 'queue', name: queue.name });
+  host.access.changed('purged', { type: 'queue', name: queue.name });
   return count;
 }
 

@@ -1,5 +1,5 @@
 /** Gives the brokers of other protocols access to AMQP's exchanges and bindings, so that their clients can talk to AMQP clients. */
-import { type FullClientAccess, type Node, type Operation, type Resource, VarveError } from '../main.js';
+import { type ClientAccess, type Node, type Operation, type Resource, VarveError } from '../main.js';
 import type { Message, PropertyValue, Queue, QueueEngine, QueueSettings, TopologyEntry } from '../queue/main.js';
 import { type RequestGuard, UNGUARDED } from '../queue/contract/connections.js';
 import type { Requester } from '../queue/contract/rights.js';
@@ -98,7 +98,7 @@ export class ExchangeAccess {
     exchange: string,
     message: AmqpMessage,
     pace: PaceSteps,
-    principal?: string | FullClientAccess,
+    principal?: string | ClientAccess,
   ): RoutedMessage[] | Promise<RoutedMessage[]> {
     const { contentType, correlationId, ttlMs, body } = message;
     const headers = tableOf(message.headers);

@@ -46,7 +46,7 @@ export function accept(
     properties = { ...properties, replyTo };
   }
   ttlOf(received);
-  if (userId !== undefined && userId !== keyOf(channel.host.user) && !channel.host.access.hasTag?.('impersonator')) {
+  if (userId !== undefined && userId !== keyOf(channel.host.user) && !channel.host.access.hasTag('impersonator')) {
     throw refuse(`user_id property set to '${textOf(userId)}' but authenticated user was '${channel.host.user}'`);
   }
   let annotations = NO_FIELDS;

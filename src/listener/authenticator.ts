@@ -1,7 +1,7 @@
 /** Checks passwords and tokens, and runs SASL exchanges. Unknown users get the same answers as a wrong password. */
 import { createHash, createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
-import type { FullBrokerSecurity, ScramCredential, ScramMechanism, TokenLogin, User, VarveError } from '../main.js';
+import type { BrokerSecurity, ScramCredential, ScramMechanism, TokenLogin, User, VarveError } from '../main.js';
 import { type Applicant, admission } from './admission.js';
 import { INVALID_TOKEN, OAUTHBEARER, parseOauthBearer } from './oauthbearer.js';
 import { isLoopback } from './options.js';
@@ -29,8 +29,8 @@ export interface SaslExchange {
 const UNKNOWN: Applicant = { from: '' };
 
 export class Authenticator {
-  readonly #security: FullBrokerSecurity;
-  readonly #tokens: FullBrokerSecurity['tokens'];
+  readonly #security: BrokerSecurity;
+  readonly #tokens: BrokerSecurity['tokens'];
   readonly #ownUsers: ReadonlyMap<string, User> | undefined;
   readonly #secret = randomBytes(32);
   /** Cached SCRAM credentials of users with a plain-text password. */
@@ -44,11 +44,7 @@ export class Authenticator {
   hashes = 0;
 
   /** @param passwords passwords by user name, in addition to the node's users */
-  constructor(
-    security: FullBrokerSecurity,
-    passwords: Readonly<Record<string, string>> | undefined,
-    allowTokens = true,
-  ) {
+  constructor(security: BrokerSecurity, passwords: Readonly<Record<string, string>> | undefined, allowTokens = true) {
     this.#security = security;
     this.#tokens = allowTokens ? security.tokens : undefined;
     this.#ownUsers = passwords && new Map(Object.entries(passwords).map(([name, password]) => [name, { password }]));

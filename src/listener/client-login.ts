@@ -1,12 +1,6 @@
 /** The login of one connection: its user, its access rights, and the token that it expires with. authenticator.ts checks the credentials. */
 import type { X509Certificate } from 'node:crypto';
-import {
-  type Environment,
-  type FullBrokerSecurity,
-  type FullClientAccess,
-  type TokenLogin,
-  VarveError,
-} from '../main.js';
+import { type Environment, type BrokerSecurity, type ClientAccess, type TokenLogin, VarveError } from '../main.js';
 import type { Applicant } from './admission.js';
 import { type Authenticator, isAdmitted, type SaslExchange } from './authenticator.js';
 
@@ -15,7 +9,7 @@ export interface LoginHost {
   readonly environment: Environment;
   readonly protocol: { readonly name: string };
   readonly options: { readonly allowAnonymous: boolean };
-  readonly security: FullBrokerSecurity;
+  readonly security: BrokerSecurity;
   readonly authenticator: Authenticator;
 }
 
@@ -28,7 +22,7 @@ interface LoginEvents {
 }
 
 const no = (): boolean => false;
-const NO_ACCESS: FullClientAccess = {
+const NO_ACCESS: ClientAccess = {
   names: [],
   // A user without a name never exists, so this principal has no rights.
   principal: '[true]',
@@ -40,7 +34,11 @@ const NO_ACCESS: FullClientAccess = {
   holds: no,
   allowsExactly: no,
   isDenied: no,
+  subject: undefined,
+  hasTag: no,
+  denialsOf: () => undefined,
   denied() {},
+  changed() {},
 };
 
 export class ClientLogin {
@@ -74,7 +72,7 @@ export class ClientLogin {
     return this.#user;
   }
 
-  get access(): FullClientAccess {
+  get access(): ClientAccess {
     return this.#access;
   }
 

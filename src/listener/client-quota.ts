@@ -4,7 +4,7 @@
  * A message is counted when it passes, whatever its size, and the next one in that direction waits until the rate has covered it. Nothing else
  * waits, so acknowledgements and heartbeats go on. While the cluster has no quotas, each call returns after one comparison.
  */
-import { type FullClientAccess, type ClientIdentity, type Timer, VarveError } from '../main.js';
+import { type ClientAccess, type ClientIdentity, type Timer, VarveError } from '../main.js';
 import type { Meters, Share } from './meters.js';
 
 /** The direction of the bytes that a quota counts. */
@@ -26,7 +26,7 @@ const LIMITS = { produce: 'produceBytesPerSecond', consume: 'consumeBytesPerSeco
 interface Client {
   readonly name: string;
   /** The client's access rights, which each login replaces. */
-  readonly access: FullClientAccess;
+  readonly access: ClientAccess;
   readonly identity: ClientIdentity;
 }
 
@@ -68,7 +68,7 @@ export class ClientQuota {
   readonly #onOverrun: () => void;
   readonly #flows: Record<QuotaKind, Flow | undefined> = { produce: undefined, consume: undefined };
   /** The client identity for which `#flows` and `#connections` were looked up. */
-  #access: FullClientAccess | undefined;
+  #access: ClientAccess | undefined;
   #name = '';
   #connections: Share | undefined;
   #countedAs: { readonly key: string; readonly seat: string | undefined } | undefined;

@@ -8,7 +8,7 @@ import type { X509Certificate } from 'node:crypto';
 import { readPastReset } from './reset-socket.js';
 import {
   type Address,
-  type FullClientAccess,
+  type ClientAccess,
   type ClientIdentity,
   type Environment,
   type InPlaceSocket,
@@ -257,7 +257,7 @@ export class BrokerConnection {
   }
 
   /** The client's access rights. They allow nothing before authentication, and a login replaces them. */
-  get access(): FullClientAccess {
+  get access(): ClientAccess {
     return this.#login.access;
   }
 

@@ -251,7 +251,7 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
   /** Readers see the records below this offset: those that are committed, or acknowledged in an embedded log. */
   readonly highWatermark: number;
   /** No batch from this offset on is one of Raft's. @internal */
-  readonly controlEnd?: number;
+  readonly controlEnd: number;
   /** The first offset of the oldest transaction without a committed marker, or else the high watermark. Compaction stops here. */
   readonly lastStableOffset: number;
   /**
@@ -321,17 +321,9 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
    * Appends a leader's batches on a follower. The first must start at the log end. Checks structure, CRC, contiguous
    * offsets, and that epochs never decrease or exceed `maxEpoch`.
    * @param isValidated the caller has just checked each batch's structure and CRC
-   * @param isCatchUp has no effect; released programs may pass it
    * @internal
    */
-  appendReplicated(
-    bytes: Buffer,
-    start: number,
-    end: number,
-    maxEpoch: number,
-    isValidated?: boolean,
-    isCatchUp?: boolean,
-  ): AppendedRange;
+  appendReplicated(bytes: Buffer, start: number, end: number, maxEpoch: number, isValidated?: boolean): AppendedRange;
   /**
    * Truncates the log at offset `to`. Throws INVARIANT_BROKEN below the high watermark. The truncation is journalled
    * before any new byte is stored.
@@ -375,49 +367,47 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
    * @internal
    */
   retentionPoint(): number;
-  // The next members are optional because programs pass their own `Log` to `runMachine`. A store's logs have the type `OwnLog`, and
-  // Varve's code takes it wherever it needs one of them.
   /** The log's segments with their times, oldest first. @internal */
-  readonly timedSegments?: readonly TimedSegment[];
+  readonly timedSegments: readonly TimedSegment[];
   /** The time at which ages are judged: now, or earlier while the clock may be ahead. @internal */
-  readonly agesAt?: number;
+  readonly agesAt: number;
   /** How long the log had been idle when it was opened. @internal */
-  readonly downtime?: Downtime;
+  readonly downtime: Downtime;
   /** @see StoreClock.acceptedNow @internal */
-  readonly acceptedNow?: number | undefined;
+  readonly acceptedNow: number | undefined;
   /** A tiered log's committed upload state, which the log stores as opaque text. A reset removes it. @internal */
-  readonly remote?: string | undefined;
+  readonly remote: string | undefined;
   /** Replaces `remote` at once, and resolves when that is durable. @throws VarveError DISK_FAILED, CLOSED @internal */
-  saveRemote?(remote: string | undefined): Promise<void>;
+  saveRemote(remote: string | undefined): Promise<void>;
   /** Lets this retention ignore the times of control batches. @throws VarveError CORRUPT_LOG @internal */
-  dateByRecords?(retentionMs: number): Promise<void>;
+  dateByRecords(retentionMs: number): Promise<void>;
   /** Rolls the active segment if all its records are older than `retentionMs`, and it has been in use for `minAgeMs`. @internal */
-  rollIfOlder?(retentionMs: number, minAgeMs: number): void;
+  rollIfOlder(retentionMs: number, minAgeMs: number): void;
   /** Rolls the active segment unless it is empty. @throws VarveError DISK_FULL, DISK_FAILED, CLOSED @internal */
-  roll?(): void;
+  roll(): void;
   /** The position in its segment of the batch that holds `offset`, a record of the log. @throws VarveError CORRUPT_LOG @internal */
-  positionOf?(offset: number): number;
+  positionOf(offset: number): number;
   /**
    * Bytes of the segment that holds `offset`. Nothing checks them, so the caller must.
    * @returns undefined if the log has no such bytes
    * @throws VarveError CORRUPT_LOG, DISK_FAILED, CLOSED
    * @internal
    */
-  uncheckedBytes?(offset: number, position: number, length: number): Buffer | undefined;
+  uncheckedBytes(offset: number, position: number, length: number): Buffer | undefined;
   /** Like `warm`, for `uncheckedBytes`. @internal */
-  warmBytes?(offset: number, position: number, length: number): Promise<void> | undefined;
+  warmBytes(offset: number, position: number, length: number): Promise<void> | undefined;
   /** Whether `viewsFrom` verifies the batches that it returns from this offset, so that their reader need not. @internal */
-  verifiesFrom?(offset: number): boolean;
+  verifiesFrom(offset: number): boolean;
   /** Changes a replicated log's options in place, except those that need a reopen (see `liveOptions`). @internal */
   reconfigure(options: LogOptions): void;
   /** Returns whether compaction may remove transaction markers, which requires that every replica can detect a missed one. @internal */
   mayRemoveMarkers: (() => boolean) | undefined;
   /** Set by the replica that drives this log. @internal */
-  compactionLimits?: CompactionLimits | undefined;
+  compactionLimits: CompactionLimits | undefined;
   /** Lets segments roll before `segmentBytes`, at the size that `bytes` gives at each append. @internal */
-  limitSegments?(bytes: () => number): void;
+  limitSegments(bytes: () => number): void;
   /** Records durably that the batches just copied come from a log that lacks tombstones below `offset`. @internal */
-  noteTombstonesRemoved?(offset: number): void;
+  noteTombstonesRemoved(offset: number): void;
   /** Called when a group commit moved `durable` or `written`, or `generation` changed. */
   onProgress: (() => void) | undefined;
   /** True while producers should be held back (pendingMaxBytes, the async bound, or the journal limit is reached). */
@@ -519,17 +509,6 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
    * @throws VarveError DISK_FULL: closed but not deleted; retry here or with `Store.deleteLog`. DISK_FAILED, CLOSED
    */
   delete(): Promise<void>;
-}
-
-/**
- * A log of one of Varve's own stores, which has every member. Three are declared again, since `Required` would take `undefined` out of
- * their types in a program that is compiled without `exactOptionalPropertyTypes`.
- * @internal
- */
-export interface OwnLog extends Required<Omit<Log, 'acceptedNow' | 'remote' | 'compactionLimits'>> {
-  readonly acceptedNow: number | undefined;
-  readonly remote: string | undefined;
-  compactionLimits: CompactionLimits | undefined;
 }
 
 /** The time between a log's last append and its opening, by the wall clock. @internal */

@@ -55,7 +55,7 @@ export function scanStep(
 ): number {
   // The log does not verify recently appended batches. Ask it before the read: afterwards, a batch that was read unverified may have become
   // old enough to be reported as verified.
-  const isVerifiedByLog = log.verifiesFrom?.(offset) ?? false;
+  const isVerifiedByLog = log.verifiesFrom(offset);
   const { views, nextOffset } = log.viewsFrom(offset, maxBytes);
   const intactEnd = isVerifiedByLog ? undefined : checkBatches(log, offset, views);
   for (const view of views) {

@@ -46,6 +46,10 @@ class DurableLog implements CommittedLog {
     this.#log.suspect(offset);
   }
 
+  verifiesFrom(offset: number): boolean {
+    return this.#log.verifiesFrom(offset);
+  }
+
   fileOf(offset: number): string {
     return this.#log.fileOf(offset);
   }
@@ -89,7 +93,7 @@ export class EmbeddedMachineLog implements MachineLog {
     return this.#log.options.maxBatchBytes;
   }
 
-  get downtime(): Downtime | undefined {
+  get downtime(): Downtime {
     return this.#log.downtime;
   }
 

@@ -7,7 +7,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { DECLARABLE_NAME, isBrokersOwn, placeOf } from '../access/queue-names.js';
 import { NO_CLIENT, type Origin, pinId } from '../concurrency/change-origin.js';
 import { check, checkFields, integer, invalid } from '../errors/arguments.js';
-import { type FullClientAccess, type Node, type Operation, Pacer, type Resource, VarveError } from '../main.js';
+import { type ClientAccess, type Node, type Operation, Pacer, type Resource, VarveError } from '../main.js';
 import { firstBySize, NAME } from './contract/arguments.js';
 import { isRevisable, REVISABLE, revisionOf, withRevision } from './contract/revisions.js';
 import { type Requester, RIGHT_TO_READ_INTERNAL, requireRights } from './contract/rights.js';
@@ -91,13 +91,13 @@ export interface AdminRequests {
 }
 
 type Stats = QueueStats & Partial<QueueUsage>;
-type Denials = Pick<FullClientAccess, 'isDenied' | 'denied' | 'changed'> & { readonly origin: Origin };
+type Denials = Pick<ClientAccess, 'isDenied' | 'denied' | 'changed'> & { readonly origin: Origin };
 
-const NO_DENIALS: Denials = { isDenied: () => false, denied: () => {}, origin: NO_CLIENT };
+const NO_DENIALS: Denials = { isDenied: () => false, denied: () => {}, changed: () => {}, origin: NO_CLIENT };
 
 export function serveAdministration(node: Node, engine: Engine): void {
   const pacer = new Pacer(node.environment);
-  const handler = async (request: unknown, _from: number, given?: Omit<Denials, 'origin'>): Promise<unknown> => {
+  const handler = async (request: unknown, _from: number, given?: Partial<Denials>): Promise<unknown> => {
     const client = { ...NO_DENIALS, ...given };
     const [name, ...args] = Array.isArray(request) ? request : [];
     if (
@@ -122,7 +122,12 @@ class Administration implements AdminRequests, Requester {
   readonly #pacer: Pacer;
 
   constructor(node: Node, engine: Engine, pacer: Pacer, client: Denials) {
-    this.access = { ...client, allows: (operation, resource) => !client.isDenied(operation, resource), principal: '' };
+    this.access = {
+      ...client,
+      allows: (operation, resource) => !client.isDenied(operation, resource),
+      denialsOf: (operation) => (resource) => client.isDenied(operation, resource),
+      principal: '',
+    };
     this.origin = client.origin;
     this.#node = node;
     this.#pacer = pacer;
@@ -185,7 +190,7 @@ class Administration implements AdminRequests, Requester {
 
   async purge(name: string): Promise<number> {
     const count = await this.#engine.purge(this.#plainQueue(name), this.origin);
-    this.access.changed?.('purged', { type: 'queue', name });
+    this.access.changed('purged', { type: 'queue', name });
     return count;
   }
 
@@ -205,7 +210,7 @@ class Administration implements AdminRequests, Requester {
     const [queue, { topicQueues }] = [this.#clientsQueue(name, 'admin'), this.#engine];
     const keeper = topicQueues?.topicOf(queue) === undefined ? this.#engine : topicQueues;
     const count = await keeper.delete(queue, { ifUnused: ifUnused === true, ifEmpty: ifEmpty === true }, this.origin);
-    this.access.changed?.('deleted', { type: 'queue', name });
+    this.access.changed('deleted', { type: 'queue', name });
     return count;
   }
 
@@ -245,7 +250,7 @@ class Administration implements AdminRequests, Requester {
         'CHANGE_FAILED',
         `queue ${JSON.stringify(name)} was changed by another client: look at it, and repeat`,
       );
-    this.access.changed?.('altered', { type: 'queue', name }, changes);
+    this.access.changed('altered', { type: 'queue', name }, changes);
     // The client that declared the queue may have no right on the new target.
     const rights = changes.deadLetter && rightsToForward(name, changes.deadLetter.queue);
     if (rights) await addDeclarer(this.#node, this.#engine.topology, queue, this.access, rights);
@@ -325,7 +330,7 @@ export async function createQueue(
   }
   const settings = { ...limits, ...(deadLetterQueue !== undefined && { deadLetter: { queue: deadLetterQueue } }) };
   const { queue, isNew } = await engine.declareFor(origin, name, withDeclarer<QueueSettings>(settings, declarer));
-  if (isNew) access.changed?.('created', { type: 'queue', name });
+  if (isNew) access.changed('created', { type: 'queue', name });
   const differing = Object.entries(settings).find(
     ([key, value]) => value !== undefined && !isDeepStrictEqual(queue.settings[key as keyof QueueSettings], value),
   );

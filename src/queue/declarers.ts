@@ -5,7 +5,7 @@
  * such as an administrator's, has the cluster's rights. A target that a policy has chosen needs no right, but must not be denied.
  */
 import { supports } from '../conventions/features.js';
-import { type FullClientAccess, type Node, VarveError } from '../main.js';
+import { type ClientAccess, type Node, VarveError } from '../main.js';
 import { deniedTargetsOf, hasRight, type Requester, type Right, requireRights } from './contract/rights.js';
 import type { Queue, QueueSettings, Topology } from './contract/types.js';
 
@@ -63,7 +63,7 @@ export async function addDeclarer(
   const known = declarersOf(topology, queue);
   if (known.length === 0 || known.includes(client.principal) || !hasAll(client, rights)) return;
   // Compare user names: a principal includes the client's address, and one user's many hosts must not fill all entries.
-  const accessOf = (principal: string): FullClientAccess => node.security.accessOfPrincipal(principal);
+  const accessOf = (principal: string): ClientAccess => node.security.accessOfPrincipal(principal);
   const name = client.principal === ADMINISTRATOR ? ADMINISTRATOR : accessOf(client.principal).names[0];
   if (known.map(accessOf).some((other) => other.names[0] === name && hasAll(other, rights))) return;
   const value = declarerFor(node, client) ?? ADMINISTRATOR;
@@ -113,7 +113,7 @@ export async function onBehalfOf<Route>(
   throw refusal;
 }
 
-function absentSender(access: FullClientAccess): Requester {
+function absentSender(access: ClientAccess): Requester {
   const who = access.names[0] ?? 'an anonymous client';
   return {
     access,

@@ -25,7 +25,7 @@ import { Compactor } from './compactor.js';
 import { JOURNAL_DIRECTORY, writeCleanMark } from './recovery/data-directory.js';
 import { DiskSpace } from './disk-space.js';
 import { type ErasureParts, eraseBefore } from './erasure.js';
-import type { Log, OwnLog } from '../log/log.js';
+import type { Log } from '../log/log.js';
 import { checkAccepting, type LogHost, type SpaceClaim } from '../log/partition/log-host.js';
 import { type LogName, LogRegistry, type OpenLogOptions } from './log-registry.js';
 import type { StoreOptions } from '../log/options.js';
@@ -324,8 +324,8 @@ export class Store {
     return log;
   }
 
-  /** Like `openLog`, for Varve's own code. Its type has the members that the released `Log` must leave optional. @internal */
-  openOwnLog(topic: string, partition: number, options: OpenLogOptions): Promise<OwnLog> {
+  /** Like `openLog`, for Varve's own code, and applies no retention. @internal */
+  openOwnLog(topic: string, partition: number, options: OpenLogOptions): Promise<Log> {
     return this.#registry.open(topic, partition, options);
   }
 

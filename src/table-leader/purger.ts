@@ -18,7 +18,7 @@
  * that offset has ended. So callers share a run, and after an election the next leader starts over.
  */
 import { VarveError } from '../errors/errors.js';
-import type { OwnLog } from '../log/log.js';
+import type { Log } from '../log/log.js';
 import type { RunningMachine } from '../machine/running-machine.js';
 import type { SessionRow } from '../machine/session-table.js';
 import { unpackCopy } from '../machine/values.js';
@@ -47,7 +47,7 @@ const MIB = 2 ** 20;
 export interface PurgerHost {
   readonly name: string;
   readonly environment: Environment;
-  readonly log: Pick<OwnLog, 'start' | 'end'>;
+  readonly log: Pick<Log, 'start' | 'end'>;
   readonly nodes: ErasureNodes;
 }
 

@@ -1,6 +1,6 @@
 /** What a purge asks of each node that may have bytes of the table, and how a node answers. A local table asks itself. */
 import { VarveError } from '../errors/errors.js';
-import type { OwnLog } from '../log/log.js';
+import type { Log } from '../log/log.js';
 import type { Store } from '../store/store.js';
 
 /**
@@ -38,7 +38,7 @@ export interface ErasureSite {
   readonly store: Pick<Store, 'roomBytes' | 'erase'>;
   readonly topicId: string;
   /** Undefined if the node has not opened the table's log. */
-  readonly log: OwnLog | undefined;
+  readonly log: Log | undefined;
   /** Whether the leader replicates the table to this node. */
   readonly isMember: boolean;
 }

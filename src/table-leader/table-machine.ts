@@ -9,7 +9,7 @@ import { logTime, SAME_DATE } from '../conventions/log-time.js';
 import { buggify } from '../diagnostics/buggify.js';
 import { crc32c } from '../disk/addon.js';
 import { VarveError } from '../errors/errors.js';
-import type { OwnLog } from '../log/log.js';
+import type { Log } from '../log/log.js';
 import { BLANK_REQUEST, encodeRecord, MachineRecord } from '../machine/machine-record.js';
 import type { MachineOptions, RunningMachine } from '../machine/running-machine.js';
 import type { RequestOutcome, SessionRow } from '../machine/session-table.js';
@@ -56,7 +56,7 @@ import { WatchGroups } from './watch-groups.js';
 
 /** Where a table's replica runs: in a node, or on an embedded log. */
 export interface TableHost extends PinHost, ReclaimerHost, GateHost, PurgerHost {
-  readonly log: OwnLog;
+  readonly log: Log;
   keepHeadroom(): Promise<DiskRoom>;
   /** Maps the error of a failed read. It turns CORRUPT_LOG into another error if a replica with intact data can take over. */
   readFailure?(error: VarveError): VarveError;

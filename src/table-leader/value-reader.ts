@@ -10,7 +10,7 @@
 import { isMapped } from '../disk/mapped-buffers.js';
 import { type Environment, type Timer, turn } from '../system/environment.js';
 import { VarveError } from '../errors/errors.js';
-import type { OwnLog } from '../log/log.js';
+import type { Log } from '../log/log.js';
 import { KEEP_MS } from '../machine/command-reader.js';
 import { scanStep, warmStep } from '../machine/committed-records.js';
 import type { CommittedLog } from '../machine/machine-log.js';
@@ -35,7 +35,7 @@ const PREFETCHED = new Uint8Array(1);
 export interface ValueHost {
   readonly environment: Environment;
   readonly memory: { readonly limitBytes: number };
-  readonly log: Pick<OwnLog, 'positionOf' | 'uncheckedBytes' | 'warmBytes'>;
+  readonly log: Pick<Log, 'positionOf' | 'uncheckedBytes' | 'warmBytes'>;
 }
 
 /** A value that no cached body has, and its index among those that are read. */

@@ -6,7 +6,7 @@ import { SerialQueue } from '../concurrency/serial-queue.js';
 import { buggify } from '../diagnostics/buggify.js';
 import { type Environment, sleep, turn } from '../system/environment.js';
 import { VarveError } from '../errors/errors.js';
-import type { OwnLog } from '../log/log.js';
+import type { Log } from '../log/log.js';
 import type { RunningMachine } from '../machine/running-machine.js';
 import { ValueWriter } from '../machine/values.js';
 import { shown } from '../errors/shown.js';
@@ -72,7 +72,7 @@ export interface ReclaimerHost {
   readonly segmentBytes: number;
   /** Whether segments follow the size of the data, up to `segmentBytes`. */
   readonly growsSegments: boolean;
-  readonly log: Pick<OwnLog, 'start' | 'sizeBytes' | 'limitSegments'>;
+  readonly log: Pick<Log, 'start' | 'sizeBytes' | 'limitSegments'>;
   /** Called when reclaiming begins to fail, or fails for another reason. */
   onFailure?(error: VarveError): void;
 }

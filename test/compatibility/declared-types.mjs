@@ -21,7 +21,7 @@ const INTERNAL = new Set([
 ]);
 
 /** Interfaces that only Varve implements, as their docstrings say. Like classes, they may gain members. */
-const NOT_IMPLEMENTED = new Set(['Log', 'torture:TrialClient']);
+const NOT_IMPLEMENTED = new Set(['Log', 'ClientAccess', 'BrokerSecurity', 'torture:TrialClient']);
 
 /**
  * @param entryPoints specifier → path of its declaration file

@@ -11,5 +11,13 @@ export const INTENDED_BREAKS = {
   BROKER_SAFETY_LEVEL: ['export varve BROKER_SAFETY_LEVEL', 'type BROKER_SAFETY_LEVEL'],
   '--repeats': ['command varve bench --repeats'],
   '--accept': [],
+  FullClientAccess: [
+    'type FullClientAccess',
+    'type TokenLogin.accessAt(): FullClientAccess',
+    'type amqp:ExchangeAccess.route(5): FullClientAccess',
+    'type broker:BrokerConnection.access: FullClientAccess',
+    'type new broker:ClientQuota(2).access: FullClientAccess',
+  ],
+  FullBrokerSecurity: ['type FullBrokerSecurity', 'type Node.security: FullBrokerSecurity'],
   '`Log`': ['type Store.openLog()<>{} requires'],
 };

@@ -148,6 +148,10 @@ export class ModelMember implements MachineLog {
     return undefined;
   }
 
+  verifiesFrom(): boolean {
+    return false;
+  }
+
   suspect(offset: number): void {
     throw new Error(`what lies at ${offset} does not read back right`);
   }

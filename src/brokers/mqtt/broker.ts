@@ -2,7 +2,7 @@
 import {
   type Channel,
   ensureInternalTopic,
-  type FullClientAccess,
+  type ClientAccess,
   isTransient,
   type MachineHandle,
   type MachineSession,
@@ -220,7 +220,7 @@ export class Broker {
     clientId: string,
     message: MqttMessage,
     pace: PaceSteps,
-    sender: FullClientAccess | undefined,
+    sender: ClientAccess | undefined,
   ): RoutedMessage[] | Promise<RoutedMessage[]> {
     return this.exchanges.route(vhost, EXCHANGE, toAmqp(message, clientId), pace, sender);
   }

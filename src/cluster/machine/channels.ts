@@ -8,7 +8,7 @@ import { notServed } from '../../errors/channel-errors.js';
 import type { SessionAccess } from '../../access/session-access.js';
 import type { Origin } from '../../concurrency/change-origin.js';
 import { type AbortOptions, unlessAborted } from '../../concurrency/abort.js';
-import type { FullClientAccess } from '../../access/broker-security.js';
+import type { ClientAccess } from '../../access/broker-security.js';
 import { checkCallback, invalid } from '../../errors/arguments.js';
 import { VarveError } from '../../errors/errors.js';
 import { pack, unpack } from '../../machine/values.js';
@@ -28,7 +28,7 @@ import { TIMEOUT_MS } from './machine-route.js';
 export type ChannelHandler<Request, Response> = (
   request: Request,
   from: number,
-  client?: Pick<FullClientAccess, 'isDenied' | 'denied'>,
+  client?: Pick<ClientAccess, 'isDenied' | 'denied'>,
 ) => Response | Promise<Response>;
 
 /** Varve's own handlers also get the client's `Origin`, and all its rights. */

@@ -7,7 +7,7 @@
 import 'msgpackr';
 import { nodesOnDisk, nodesOnHost } from '../../controller/colocation.js';
 import type { DiskLocation } from '../../disk/disk-location.js';
-import { type FullBrokerSecurity, brokerSecurity } from '../../access/broker-security.js';
+import { type BrokerSecurity, brokerSecurity } from '../../access/broker-security.js';
 import { NodeSecurity } from '../../access/node-security.js';
 import { NO_CLIENT, requireAwaited } from '../../concurrency/change-origin.js';
 import { checkCallback } from '../../errors/arguments.js';
@@ -87,7 +87,7 @@ const SIMULATED_MEMORY_BYTES = 2 ** 30;
 export class NodeCore {
   readonly options: ResolvedNodeOptions;
   readonly stopped: Promise<Error | undefined>;
-  readonly security: FullBrokerSecurity;
+  readonly security: BrokerSecurity;
   readonly memory: MemoryAccount;
   readonly #node: Node;
   readonly #failures: LastingFailures;

@@ -8,7 +8,7 @@
 import { callSafely } from '../../diagnostics/callback-errors.js';
 import { hostNames } from '../../system/host-names.js';
 import { optionsAtCall } from '../../system/options-at-call.js';
-import type { FullBrokerSecurity } from '../../access/broker-security.js';
+import type { BrokerSecurity } from '../../access/broker-security.js';
 import { checkCallback, checkOptionNames } from '../../errors/arguments.js';
 import type { Environment } from '../../system/environment.js';
 import { VarveError } from '../../errors/errors.js';
@@ -55,7 +55,7 @@ export class Node {
   /** Resolves when the node has stopped, with the error if it stopped by itself. */
   readonly stopped: Promise<Error | undefined>;
   /** Users, ACLs and certificates, for brokers: docs/reference/broker-api.md. */
-  readonly security: FullBrokerSecurity;
+  readonly security: BrokerSecurity;
   /** The memory account and its alarm, for brokers: docs/reference/broker-api.md. */
   readonly memory: MemoryAccount;
 

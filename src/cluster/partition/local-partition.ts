@@ -14,7 +14,7 @@ import { type AbortOptions, abortable, unlessAborted } from '../../concurrency/a
 import { checkInteger, checkOptionNames } from '../../errors/arguments.js';
 import type { Environment } from '../../system/environment.js';
 import { type ErrorCode, VarveError } from '../../errors/errors.js';
-import type { Isolation, OwnLog, ProducerDescription } from '../../log/log.js';
+import type { Isolation, Log, ProducerDescription } from '../../log/log.js';
 import { MAX_RUN_BYTES } from '../../log/partition/batch-run.js';
 import { hasOtherCodec } from '../../record/recompress.js';
 import { readBatchHeader } from '../../record/record-batch.js';
@@ -449,7 +449,7 @@ export class LocalPartition implements Partition, FetchSource {
   }
 
   /** The log, if this replica leads. It need not have committed in its term: producer state is complete from the election on. */
-  get #leaderLog(): OwnLog {
+  get #leaderLog(): Log {
     const { replica } = this;
     if (replica.isLeader) return replica.log;
     throw replica.notLeader();

@@ -12,7 +12,7 @@
  */
 import { type AbortOptions, unlessAborted } from '../../concurrency/abort.js';
 import { VarveError } from '../../errors/errors.js';
-import type { Isolation, Log, OwnLog } from '../../log/log.js';
+import type { Isolation, Log } from '../../log/log.js';
 import { raftBatchesBefore } from '../replica/trailing-gap.js';
 import { LocalPartition } from './local-partition.js';
 import { limitOf, type ReadRequest, type Writable } from './replica-reads.js';
@@ -115,7 +115,7 @@ const known = new WeakMap<Log, { readonly generation: number; readonly ends: Map
 const KNOWN_ENDS = 8;
 
 /** The offset after the last batch below a committed raw offset, ignoring Raft's control batches. */
-function endBelow(log: OwnLog, raw: number): number {
+function endBelow(log: Log, raw: number): number {
   if (raw > log.controlEnd && raw > log.start) return log.hidden.toDense(raw);
   let cache = known.get(log);
   if (cache?.generation !== log.generation) {

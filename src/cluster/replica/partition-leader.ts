@@ -6,7 +6,7 @@
  */
 import { invariant, VarveError } from '../../errors/errors.js';
 import { supports } from '../../conventions/features.js';
-import type { AppendedRange, OwnLog } from '../../log/log.js';
+import type { AppendedRange, Log } from '../../log/log.js';
 import { isJoint, sameMembers } from '../../raft/membership.js';
 import type { ProposedMembership } from '../../raft/membership-change.js';
 import { majority } from '../../raft/quorum.js';
@@ -73,7 +73,7 @@ interface Waiter<T = void> {
 
 export class PartitionLeader {
   readonly #replica: LeadingReplica;
-  readonly #log: OwnLog;
+  readonly #log: Log;
   readonly #parts: PartitionLeaderParts;
   readonly #produces: WaitingProduces;
   /** Reads that wait for a majority to confirm the leadership (Raft dissertation §6.4), by id. */

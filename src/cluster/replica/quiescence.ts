@@ -1,5 +1,5 @@
 /** The side of a replica that the node's clock uses to stop its ticks while it is idle: clock/group-clock.ts has the rules. */
-import type { OwnLog } from '../../log/log.js';
+import type { Log } from '../../log/log.js';
 import type { Member } from '../../raft/types.js';
 import type { CoreAccess } from './core-access.js';
 
@@ -10,10 +10,10 @@ export class Quiescence {
   followerReadsUntil = Number.NEGATIVE_INFINITY;
   /** Ticks since `followerReadsUntil` was set. The replica keeps ticking until the Raft core picks that up at its next heartbeat. */
   ticksSinceFollowerReads = Number.POSITIVE_INFINITY;
-  readonly #log: Pick<OwnLog, 'controlEnd'>;
+  readonly #log: Pick<Log, 'controlEnd'>;
   readonly #core: CoreAccess;
 
-  constructor(log: Pick<OwnLog, 'controlEnd'>, core: CoreAccess) {
+  constructor(log: Pick<Log, 'controlEnd'>, core: CoreAccess) {
     this.#log = log;
     this.#core = core;
   }

@@ -7,7 +7,7 @@
  * copy.
  */
 import { invariant, VarveError } from '../../errors/errors.js';
-import { ControlKind, type OwnLog } from '../../log/log.js';
+import { ControlKind, type Log } from '../../log/log.js';
 import { writtenAt } from '../../log/segments/retention.js';
 import { isControlAt } from '../../record/record-batch.js';
 import type { Header } from '../../record/types.js';
@@ -32,7 +32,7 @@ interface WaitingDelete {
 }
 
 export class ReplicaDeletion {
-  readonly #log: OwnLog;
+  readonly #log: Log;
   readonly #name: string;
   readonly #onDeleted: () => void;
   readonly #onFailure: (error: unknown) => void;
@@ -47,7 +47,7 @@ export class ReplicaDeletion {
   #decoded: { readonly text: string; readonly remote: RemoteLog } | undefined;
 
   /** @param onFailure called if a committed deletion fails locally */
-  constructor(log: OwnLog, name: string, onDeleted: () => void, onFailure: (error: unknown) => void) {
+  constructor(log: Log, name: string, onDeleted: () => void, onFailure: (error: unknown) => void) {
     this.#log = log;
     this.#name = name;
     this.#onDeleted = onDeleted;

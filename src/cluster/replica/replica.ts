@@ -17,7 +17,7 @@
  */
 import { VarveError } from '../../errors/errors.js';
 import { supports } from '../../conventions/features.js';
-import type { OwnLog } from '../../log/log.js';
+import type { Log } from '../../log/log.js';
 import { UNKNOWN_TERM } from '../../raft/abstention.js';
 import { OtherHistoryError } from '../../raft/invariant.js';
 import { isSoleVoter } from '../../raft/membership.js';
@@ -65,7 +65,7 @@ const FULL_DISK_PAUSE_TICKS = 20;
 const DAMAGE_PAUSE_TICKS = 1;
 
 export class Replica {
-  readonly log: OwnLog;
+  readonly log: Log;
   readonly name: string;
   readonly host: ReplicaHost;
   readonly policy: ReplicaPolicy;
@@ -117,7 +117,7 @@ export class Replica {
    * Undefined to use the cluster's initial voters
    */
   constructor(
-    log: OwnLog,
+    log: Log,
     host: ReplicaHost,
     initialVoters: readonly Member[] | undefined,
     policy: ReplicaPolicy,

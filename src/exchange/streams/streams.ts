@@ -199,7 +199,7 @@ export class Streams {
     const count = await (isStream(queue)
       ? this.#deleteStream(queue, conditions, origin)
       : this.#router.engine.delete(queue, conditions, origin));
-    if (queue.owner === undefined) requester?.access.changed?.('deleted', { type: 'queue', name: queue.name });
+    if (queue.owner === undefined) requester?.access.changed('deleted', { type: 'queue', name: queue.name });
     return count;
   }
 

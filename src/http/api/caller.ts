@@ -4,7 +4,7 @@
  */
 import { NO_CLIENT, type Origin } from '../../concurrency/change-origin.js';
 import type { Operation, Resource } from '../../access/access-rules.js';
-import type { FullClientAccess } from '../../access/broker-security.js';
+import type { ClientAccess } from '../../access/broker-security.js';
 import { VarveError } from '../../errors/errors.js';
 import type { Requester } from '../../queue/contract/rights.js';
 import type { Rights } from './contract.js';
@@ -12,13 +12,13 @@ import type { Rights } from './contract.js';
 export class Caller implements Requester {
   /** The user's name, or the names in the client certificate; null if anonymous. */
   readonly name: string | null;
-  readonly access: FullClientAccess;
+  readonly access: ClientAccess;
   /** The user's RabbitMQ tags. */
   readonly tags: readonly string[];
   /** The request's connection if its closing ends the request: see route-kinds.ts. */
   origin: Origin = NO_CLIENT;
 
-  constructor(name: string | null, access: FullClientAccess, tags: readonly string[] = []) {
+  constructor(name: string | null, access: ClientAccess, tags: readonly string[] = []) {
     this.name = name;
     this.access = access;
     this.tags = tags;

@@ -151,7 +151,7 @@ export const queueRoutes = {
       if (isStream(queue))
         throw new VarveError('INVALID_ARGUMENT', 'a stream cannot be purged: delete records of its topic');
       const purged = await (await call.data.openQueues()).engine.purge(queue, call.caller.origin);
-      call.caller.access.changed?.('purged', { type: 'queue', name });
+      call.caller.access.changed('purged', { type: 'queue', name });
       return { purged };
     },
   },

@@ -95,7 +95,7 @@ export const topicRoutes = {
     async handle({ topic, ...options }, { caller, data }) {
       caller.require('admin', { type: 'topic', name: topic });
       await data.node.cluster.createTopic(notReserved(topic), options, whileAwaited(caller));
-      caller.access.changed?.('created', { type: 'topic', name: topic });
+      caller.access.changed('created', { type: 'topic', name: topic });
       return {};
     },
   },
@@ -108,7 +108,7 @@ export const topicRoutes = {
       // Skip an empty change: even that would detach a statically configured topic from its configuration.
       if (Object.keys(settings).length === 0) return {};
       await call.data.node.cluster.alterTopic(name, settings as TopicChanges, whileAwaited(call.caller));
-      call.caller.access.changed?.('altered', { type: 'topic', name }, settings);
+      call.caller.access.changed('altered', { type: 'topic', name }, settings);
       return {};
     },
   },
@@ -118,7 +118,7 @@ export const topicRoutes = {
     async handle({ topic, partitions }, call) {
       const { name } = notInternal(await topicFor(call, 'admin', topic));
       await call.data.node.cluster.addPartitions(name, partitions, whileAwaited(call.caller));
-      call.caller.access.changed?.('altered', { type: 'topic', name }, { partitions });
+      call.caller.access.changed('altered', { type: 'topic', name }, { partitions });
       return {};
     },
   },
@@ -147,7 +147,7 @@ export const topicRoutes = {
         notInternal(await topicFor(call, 'admin', topic)).name,
         whileAwaited(call.caller),
       );
-      call.caller.access.changed?.('deleted', { type: 'topic', name: topic });
+      call.caller.access.changed('deleted', { type: 'topic', name: topic });
       return {};
     },
   },

@@ -45,7 +45,7 @@ import type {
   ControlKind,
   DamageReport,
   Health,
-  OwnLog,
+  Log,
   LogAppendOptions,
   LogProducers,
   ReadLimit,
@@ -99,7 +99,7 @@ export interface PartitionLogParts {
   readonly remove: () => Promise<void>;
 }
 
-export class PartitionLog implements OwnLog, CommitTarget {
+export class PartitionLog implements Log, CommitTarget {
   readonly topic: string;
   readonly partition: number;
   readonly topicId: string;

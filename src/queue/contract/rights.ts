@@ -1,12 +1,12 @@
 /** The rights that a use of queues needs, and the client that must have them. */
-import type { FullClientAccess, Operation, Resource } from '../../main.js';
+import type { ClientAccess, Operation, Resource } from '../../main.js';
 
 /** An operation on a resource. An *implied* right follows from another one, so only a deny rule takes it away. */
 export type Right = readonly [operation: Operation, resource: Resource, isImplied?: boolean];
 
 /** The client on whose behalf data is read, written or deleted. It may have disconnected. */
 export interface Requester {
-  readonly access: Pick<FullClientAccess, 'allows' | 'isDenied' | 'denialsOf' | 'denied' | 'changed' | 'principal'>;
+  readonly access: Pick<ClientAccess, 'allows' | 'isDenied' | 'denialsOf' | 'denied' | 'changed' | 'principal'>;
   /** The error with which the client's protocol reports a missing right. */
   refusal(operation: Operation, resource: Resource): Error;
 }
@@ -23,9 +23,7 @@ export function deniedTargetsOf(
   access: Requester['access'],
   operation: 'produce' | 'consume' = 'produce',
 ): ((resource: Resource) => boolean) | undefined {
-  return access.denialsOf === undefined
-    ? (resource) => access.isDenied(operation, resource)
-    : access.denialsOf(operation);
+  return access.denialsOf(operation);
 }
 
 /** Logs the first missing right, and throws the requester's refusal. */

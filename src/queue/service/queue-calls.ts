@@ -62,7 +62,7 @@ export class QueueService implements Served<Omit<QueueCalls, 'route' | 'start'>>
     }
     const declarer = declarerFor(this.#node, caller.access, target !== undefined);
     const { queue, isNew, stats } = await engine.declareFor(NO_CLIENT, name, withDeclarer(settings, declarer));
-    if (isNew || known !== undefined) caller.access.changed?.(isNew ? 'created' : 'altered', { type: 'queue', name });
+    if (isNew || known !== undefined) caller.access.changed(isNew ? 'created' : 'altered', { type: 'queue', name });
     if (target !== undefined)
       await addDeclarer(this.#node, engine.topology, queue, caller.access, rightsToForward(name, target));
     return { queue: shown(queue), isNew, stats };
@@ -115,7 +115,7 @@ export class QueueService implements Served<Omit<QueueCalls, 'route' | 'start'>>
   async purge(target: QueueTarget): Promise<number> {
     const queue = this.#queue(target, 'consume');
     const count = await this.#engine.purge(queue, this.#caller.origin);
-    this.#caller.access.changed?.('purged', { type: 'queue', name: queue.name });
+    this.#caller.access.changed('purged', { type: 'queue', name: queue.name });
     return count;
   }
 
@@ -123,7 +123,7 @@ export class QueueService implements Served<Omit<QueueCalls, 'route' | 'start'>>
     const queue = this.#queue(target, 'admin');
     const conditions = { ifUnused: ifUnused === true, ifEmpty: ifEmpty === true };
     const count = await this.#engine.delete(queue, conditions, this.#caller.origin);
-    this.#caller.access.changed?.('deleted', { type: 'queue', name: queue.name });
+    this.#caller.access.changed('deleted', { type: 'queue', name: queue.name });
     return count;
   }
 

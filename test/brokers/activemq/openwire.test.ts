@@ -384,7 +384,7 @@ test('a consumer is closed when its right is revoked, and its subscription keeps
   let isAllowed = true;
   const transport = {
     environment: broker.node.environment,
-    access: { allows: () => isAllowed, denied: () => {} },
+    access: { allows: () => isAllowed, denialsOf: () => undefined, denied: () => {}, changed: () => {} },
     mayDeliver: true,
     pause: () => {},
     resume: () => {},

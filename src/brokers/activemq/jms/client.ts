@@ -666,13 +666,13 @@ export class Client implements Requester {
 
   async #declare(name: string, settings: QueueSettings): Promise<Queue> {
     const { queue, isNew } = await this.#engine.declare(name, settings);
-    if (isNew) this.access.changed?.('created', { type: 'queue', name });
+    if (isNew) this.access.changed('created', { type: 'queue', name });
     return queue;
   }
 
   async #delete(queue: Queue, ifUnused: boolean, origin: RequestOrigin): Promise<void> {
     await this.#engine.delete(queue, { ifUnused }, origin);
-    if (queue.owner === undefined) this.access.changed?.('deleted', { type: 'queue', name: queue.name });
+    if (queue.owner === undefined) this.access.changed('deleted', { type: 'queue', name: queue.name });
   }
 
   /** The metadata of this connection's exclusive queues, which all its sockets share. */

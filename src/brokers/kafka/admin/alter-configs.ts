@@ -95,7 +95,7 @@ async function alterConfigs({ resources, validateOnly }: Request, context: Reque
     if (Object.keys(defaults).length > 0) await context.node.cluster.alterTopicDefaults(defaults, timeLeft());
     await apply(topic, changes, context, timeLeft());
     if (alteration.resourceType === RESOURCES.topic)
-      context.connection.transport.access.changed?.('altered', { type: 'topic', name: topic }, changes);
+      context.connection.transport.access.changed('altered', { type: 'topic', name: topic }, changes);
     warnOfIgnored(context, alteration.resourceName, alteration.configs);
   };
   return {

@@ -80,7 +80,7 @@ async function createTopics(
     const topicId = validateOnly
       ? undefined
       : await node.cluster.createTopic(name, creation, timeLeft()).catch((error) => rethrow(error, layout));
-    if (!validateOnly) context.connection.transport.access.changed?.('created', { type: 'topic', name });
+    if (!validateOnly) context.connection.transport.access.changed('created', { type: 'topic', name });
     if (!validateOnly) warnOfIgnored(context, name, topic.configs);
     if (!context.holds('describeConfigs', 'topic', name))
       return { topicId, topicConfigErrorCode: Errors.TOPIC_AUTHORIZATION_FAILED };
@@ -168,7 +168,7 @@ async function createPartitions(
     await node.cluster
       .addPartitions(name, count, { ...timeLeft(), ...chosen })
       .catch((error) => rethrow(error, chosen));
-    context.connection.transport.access.changed?.('altered', { type: 'topic', name }, { partitions: count });
+    context.connection.transport.access.changed('altered', { type: 'topic', name }, { partitions: count });
   };
   const results = await context.map(distinct(topics), async (growth) => ({
     name: growth.name,

@@ -57,7 +57,7 @@ async function deleteTopics(request: Request, context: RequestContext): Promise<
     refuseInternal(topic);
     refuseReplaced(name);
     await cluster.deleteTopic(name, timeLeft());
-    context.connection.transport.access.changed?.('deleted', { type: 'topic', name });
+    context.connection.transport.access.changed('deleted', { type: 'topic', name });
     return { name, topicId };
   };
   const unique = [...new Map(targets.map((target) => [keyOf(target), target])).values()];

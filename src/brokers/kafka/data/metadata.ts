@@ -123,7 +123,7 @@ async function createMissing(request: Request, context: RequestContext): Promise
         },
         { timeoutMs: WAIT_MS, origin: context.origin },
       );
-      context.connection.transport.access.changed?.('created', { type: 'topic', name });
+      context.connection.transport.access.changed('created', { type: 'topic', name });
     } catch (error) {
       // Other errors are ignored: another client created the topic first, or nodes are missing.
       if (errorCodeOf(error) === Errors.INVALID_TOPIC_EXCEPTION) errors.set(name, Errors.INVALID_TOPIC_EXCEPTION);

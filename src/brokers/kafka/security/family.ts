@@ -1,5 +1,5 @@
 /** Authentication, the administration of users and ACLs, and Kafka's ACL operations in terms of Varve's. */
-import type { FullClientAccess, Operation } from '../../../main.js';
+import type { ClientAccess, Operation } from '../../../main.js';
 import { DeleteTopics } from '../protocol/apis/admin.js';
 import { OffsetForLeaderEpoch } from '../protocol/apis/data.js';
 import { InitProducerId } from '../protocol/apis/transactions.js';
@@ -31,7 +31,7 @@ function isAllowed(context: RequestContext, operation: AclOperation, type: Resou
   return access.allowsExactly(right, type === 'cluster' ? undefined : { type, name });
 }
 
-function report(access: FullClientAccess, operation: AclOperation, type: ResourceType, name: string): void {
+function report(access: ClientAccess, operation: AclOperation, type: ResourceType, name: string): void {
   if (type === 'cluster') access.denied(operation === 'idempotentWrite' ? 'produce' : 'admin');
   else access.denied(rightFor(operation), { type, name });
 }

@@ -1,5 +1,5 @@
 /** A gRPC call as the transport and the methods see it. */
-import type { FullClientAccess } from '../../../main.js';
+import type { ClientAccess } from '../../../main.js';
 import type { BrokerConnection } from '../../../listener/connection.js';
 import type { RequestBudget } from '../../../listener/request-budget.js';
 import { Client } from '../server/client.js';
@@ -29,14 +29,14 @@ export interface Call {
 
 /** One user of a connection. The clients of a process may share a connection, and each call has credentials of its own. */
 export class Caller extends Client {
-  readonly #access: FullClientAccess;
+  readonly #access: ClientAccess;
 
-  constructor(transport: BrokerConnection, access: FullClientAccess) {
+  constructor(transport: BrokerConnection, access: ClientAccess) {
     super(transport, 0);
     this.#access = access;
   }
 
-  override get access(): FullClientAccess {
+  override get access(): ClientAccess {
     return this.#access;
   }
 

@@ -1,5 +1,5 @@
 /** One connection as the request handlers see it: its rights, and the groups that it has registered. */
-import type { FullClientAccess, Operation, Resource, Timer } from '../../../main.js';
+import type { ClientAccess, Operation, Resource, Timer } from '../../../main.js';
 import type { Delivery } from '../../../queue/main.js';
 import type { BrokerConnection } from '../../../listener/connection.js';
 import { quote, RemotingError, Request, Status } from '../protocol/codes.js';
@@ -61,7 +61,7 @@ export class Client {
     this.localHost = encodeHost({ host: transport.local.host, port });
   }
 
-  get access(): FullClientAccess {
+  get access(): ClientAccess {
     return this.transport.access;
   }
 
@@ -179,7 +179,7 @@ export class Client {
   }
 }
 
-function denied(access: FullClientAccess, operation: Operation | 'any', { type, name }: Resource): RemotingError {
+function denied(access: ClientAccess, operation: Operation | 'any', { type, name }: Resource): RemotingError {
   access.denied(operation, { type, name });
   const right = operation === 'any' ? 'any right' : operation;
   return new RemotingError(Status.NoPermission, `the ACLs do not give this client ${right} on ${type} ${quote(name)}`);

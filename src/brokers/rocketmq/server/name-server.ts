@@ -142,13 +142,13 @@ export const createTopic: Handler = async (broker, client, request, _budget, ori
   const topic = await broker.ensureTopic(client, name, queues);
   if (topic.partitions.length !== queues) {
     await cluster.addPartitions(topic.name, queues, { origin });
-    client.access.changed?.('altered', { type: 'topic', name: topic.name }, { partitions: queues });
+    client.access.changed('altered', { type: 'topic', name: topic.name }, { partitions: queues });
   }
   const type = attributes.find((attribute) => attribute.startsWith('+message.type='))?.split('=')[1];
   if (type !== undefined && type !== topic.properties[MESSAGE_TYPE]) {
     const changes = { properties: { [MESSAGE_TYPE]: type } };
     await cluster.alterTopic(topic.name, changes, { origin });
-    client.access.changed?.('altered', { type: 'topic', name: topic.name }, changes);
+    client.access.changed('altered', { type: 'topic', name: topic.name }, changes);
   }
   return {};
 };
@@ -160,6 +160,6 @@ export const deleteTopic: Handler = async ({ node, topics }, client, request, _b
   if (topic === undefined) return {};
   refuseReplaced(topic.name);
   await node.cluster.deleteTopic(topic.name, { origin });
-  client.access.changed?.('deleted', { type: 'topic', name: topic.name });
+  client.access.changed('deleted', { type: 'topic', name: topic.name });
   return {};
 };

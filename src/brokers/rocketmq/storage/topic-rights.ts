@@ -1,12 +1,12 @@
 /** Rights on topics. A client that may consume as a group may also use its retry and dead-letter topics, unless a rule denies that. */
-import type { FullClientAccess, Operation, Resource } from '../../../main.js';
+import type { ClientAccess, Operation, Resource } from '../../../main.js';
 
 /**
  * @param operation undefined if any right will do
  * @param group the group whose retry or dead-letter topic this is
  */
 export function mayUseTopic(
-  access: FullClientAccess,
+  access: ClientAccess,
   operation: Operation | undefined,
   topic: Resource,
   group: string | undefined,

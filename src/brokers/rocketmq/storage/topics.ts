@@ -1,7 +1,7 @@
 /** Finds and creates the topics that clients name. */
 import { NO_CLIENT } from '../../../concurrency/change-origin.js';
 import {
-  type FullClientAccess,
+  type ClientAccess,
   type BatchBuilder,
   isReservedTopicName,
   type Node,
@@ -64,7 +64,7 @@ export class Topics {
     return topic;
   }
 
-  async ensure(name: string, partitions: number, by: FullClientAccess): Promise<TopicView> {
+  async ensure(name: string, partitions: number, by: ClientAccess): Promise<TopicView> {
     const known = this.known(name);
     if (known !== undefined) return known;
     let creating = this.#creating.get(name);
@@ -106,7 +106,7 @@ export class Topics {
     return queue;
   }
 
-  async #create(name: string, partitions: number, by: FullClientAccess): Promise<TopicView> {
+  async #create(name: string, partitions: number, by: ClientAccess): Promise<TopicView> {
     if (isReservedTopicName(name))
       throw new RemotingError(
         Status.NoPermission,
@@ -121,7 +121,7 @@ export class Topics {
     } as const;
     await this.#node.cluster
       .createTopic(varveName(name), options, { origin: NO_CLIENT })
-      .then(() => by.changed?.('created', { type: 'topic', name: varveName(name) }), unlessExists);
+      .then(() => by.changed('created', { type: 'topic', name: varveName(name) }), unlessExists);
     await whenLeadersKnown(this.#node, varveName(name), CATCH_UP_MS);
     return this.require(name);
   }
