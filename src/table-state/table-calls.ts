@@ -176,7 +176,7 @@ export type Item<Value = Buffer> = [key: Buffer | null, value: Value | null, rev
 
 /**
  * The result of a call. `number` is the table's revision; for a write whose conditions failed, 0; for `clear`, its first page's keys.
- * A request may be answered in part, and no call runs after a partial `get` or `clear`: the handle sends the rest again.
+ * A request may be answered in part, and no call runs after a partial `get`: the handle sends the rest again.
  */
 export type Result<Value = Buffer> = readonly [number: number, isPartial: boolean, items: Item<Value>[]];
 /** Takes the place of a result when one call fails alone. */

@@ -95,11 +95,6 @@ export function checkLocation(options: LinkOptions): void {
   resolveClientOptions(clientOptionsOf(options));
 }
 
-/** Whether a request failed because the leader runs 0.4.0, which takes what it does not know for malformed. */
-export function isOldLeader(error: unknown): boolean {
-  return error instanceof VarveError && error.code === 'INVALID_ARGUMENT';
-}
-
 /** An id that no other handle chooses. It is never 0. */
 export function randomId({ environment }: TableLink): number {
   return 1 + environment.randomBytes(6).readUIntBE(0, 6);

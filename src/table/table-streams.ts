@@ -168,7 +168,7 @@ export class TableStreams<Value = string, TableKey = string, TableValue = Value>
   /**
    * Appends records to streams and applies the operations, all or nothing. A stream is created by its first record.
    * @returns where each stream ends after its records; false if an expectation or a condition failed, and nothing was written
-   * @throws VarveError BATCH_TOO_LARGE; UNSUPPORTED_VERSION below feature level 11, or 12 in an ordered set; as a batch
+   * @throws VarveError BATCH_TOO_LARGE; as a batch
    */
   async append(
     appends: readonly StreamAppend<Value>[],

@@ -2,7 +2,7 @@
 import { buggify } from '../diagnostics/buggify.js';
 import { VarveError } from '../errors/errors.js';
 import type { Answer } from './answers.js';
-import { type CallQueue, type Prepared, prepareRead } from './call-queue.js';
+import { type CallQueue, prepareRead } from './call-queue.js';
 import {
   type Condition,
   MAX_BATCH,
@@ -82,17 +82,8 @@ function* stage(
   yield ['commit', number, conditions];
 }
 
-/** Below feature level 9, the leader deletes a page with each call. */
-export function clearRange(queue: CallQueue, [from, to, isReverse, limit]: Range): Promise<Answer> {
-  let left = limit;
-  const call = (): Prepared => queue.prepare(['clear', [from, to, isReverse, left]]);
-  return queue.run({
-    first: call,
-    next({ revision: deleted, isPartial }) {
-      left -= deleted;
-      return isPartial ? call() : undefined;
-    },
-  });
+export function clearRange(queue: CallQueue, range: Range): Promise<Answer> {
+  return queue.add(queue.prepare(['clear', range]));
 }
 
 /** Deletes the keys that a snapshot has in a range, a page at a time. Only the leader knows them, so the handle names them. */

@@ -203,8 +203,8 @@ export class Table<Key = string, Value = string> extends GuardedLevel<Buffer | U
   /**
    * Resolves once no file of any replica has a key or value that was deleted or overwritten before this call. It writes the whole table
    * again, while reads and writes go on. Iterators, snapshots and watches that are still behind it after a few seconds fail.
-   * @throws VarveError DISK_FULL without room for the copy; NOT_ENOUGH_NODES, naming a node that is down; UNSUPPORTED_VERSION below feature
-   *   level 12; TIMEOUT. After an error, the table is intact and may still have the deleted bytes
+   * @throws VarveError DISK_FULL without room for the copy; NOT_ENOUGH_NODES, naming a node that is down; TIMEOUT. After an error,
+   *   the table is intact and may still have the deleted bytes
    */
   purge(options: PurgeOptions = {}): Promise<void> {
     return this.#whenOpen(() => purge(this.#calls, options));
