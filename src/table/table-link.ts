@@ -163,8 +163,10 @@ async function openLocal(name: string, options: LinkOptions, warn: (error: Varve
     // While the log's time is ahead, the next run counts its downtime from the date of the last append, which only a checkpoint records.
     // A program may leave its table open. If the checkpoint fails, keys only live longer.
     const recordDate = (): void => void store.checkpoint().catch(() => {});
+    // biome-ignore lint/style/noRestrictedGlobals: a local table runs only in a real process
     if (running.clock.leadMs > 0) process.once('beforeExit', recordDate);
     const close = async (): Promise<void> => {
+      // biome-ignore lint/style/noRestrictedGlobals: a local table runs only in a real process
       process.off('beforeExit', recordDate);
       try {
         if (running.isLeading) await machine.beforeClose();
