@@ -8,7 +8,7 @@
  * Each arrow is a change of the property MIGRATION on the condition that it still has its last value. `open` is one command for all
  * topics, so it fails as a whole once any of them is handed back, or taken over by another switch.
  */
-import { type TopicSummary } from '../client/admin/topics.js';
+import type { TopicSummary } from '../client/admin/topics.js';
 import { COPYING, MIGRATION, RESTORED, RESTORING } from '../cluster/partition-settings.js';
 import { MAX_ALTERED_TOPICS } from '../controller/commands.js';
 import { invariant, VarveError } from '../errors/errors.js';

@@ -22,7 +22,7 @@ import {
   useMigration,
 } from './clusters.js';
 
-const { from, to, clusters, warnings, migrate, copy, topicWith } = useMigration();
+const { from, to, clusters, migrate, copy, topicWith } = useMigration();
 const IMPATIENT = { quietMs: 0, leaveMs: 0 };
 
 const areOpen = (names: string[]) =>

@@ -12,7 +12,7 @@ import type { ControllerCommand } from '../../controller/commands.js';
 import { type Environment, sleep } from '../../system/environment.js';
 import { VarveError } from '../../errors/errors.js';
 import { checkInteger, checkOptionNames } from '../../errors/arguments.js';
-import { type Feature } from '../../conventions/features.js';
+import type { Feature } from '../../conventions/features.js';
 import type { Member } from '../../raft/types.js';
 import { retry, timeoutError } from '../../concurrency/retry.js';
 import { type AssignReplicasReplyHeader, FrameType } from '../../rpc/protocol.js';

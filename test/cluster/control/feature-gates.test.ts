@@ -9,7 +9,9 @@ import { simulateCluster, until } from '../harness.js';
 function makeNew(table: object, name: string): void {
   const before = table[name];
   table[name] = Object.keys(FEATURES).find((feature) => FEATURES[feature] === FEATURE_LEVEL);
-  onTestFinished(() => void (table[name] = before));
+  onTestFinished(() => {
+table[name] = before;
+});
 }
 
 const refusal = (text: string) => ({ code: 'UNSUPPORTED_VERSION', message: expect.stringContaining(text) });
