@@ -43,14 +43,12 @@ const ARGUMENT_TYPES: ReadonlyMap<unknown, string> = new Map([
 
 /**
  * Runs a call on a state machine. Calls take effect in order, and the bytes have been copied when this returns.
- * @param mayCut false while some replica may be too old to cut a request
  * @throws VarveError as `RunningMachine.submit`
  */
 export async function callMachine(
   running: RunningMachine<AnyStateMachine>,
   operation: MachineOperation,
   bytes: Buffer,
-  mayCut = true,
   authorize: Authorize = () => {},
 ): Promise<MachineResult> {
   if (running.machine instanceof TableMachine !== (operation[0] === 'table'))
@@ -60,7 +58,7 @@ export async function callMachine(
     case 'table':
       return (running.machine as TableMachine).serve(Buffer.from(bytes), authorize);
     case 'request':
-      return running.request(bytes, fields as RequestTag, mayCut);
+      return running.request(bytes, fields as RequestTag);
     case 'open':
       return running.openSession(fields as SessionOwner);
     case 'end':

@@ -106,10 +106,7 @@ export class MachineRoute implements BatchTarget {
     if (plane.controller.state.topicOf(topicId)?.settings['machine'] === undefined) {
       throw new VarveError('NOT_LEADER', `${this.name}: the state machine is not registered with the controller yet`);
     }
-    const { controller } = plane;
-    const mayCut =
-      supports(controller.machine.version, 'answer-limits') || controller.nodesWithout('answer-limits').length === 0;
-    return askMachine(running, () => callMachine(running, operation, bytes, mayCut, authorize));
+    return askMachine(running, () => callMachine(running, operation, bytes, authorize));
   }
 
   /** The identity to store with a client's change; undefined while some replica may be too old to read it. */
