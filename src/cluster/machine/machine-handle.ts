@@ -75,7 +75,7 @@ export class MachineHandle<Machine extends AnyStateMachine = AnyStateMachine> {
         .catch((error: VarveError) => rejectAll(batch, error));
     };
     const batcher = new Batcher(route, route.environment, send, BLANK_REQUEST);
-    const answer = route.refuse(command) ?? batcher.addCommand(command, undefined, undefined, route.changeIdOf(origin));
+    const answer = route.refuse(command) ?? batcher.addCommand(command, undefined, undefined, origin.changeId);
     return answer as Promise<AnswerOf<Machine>>;
   }
 

@@ -1,10 +1,9 @@
 /** Routes the calls of a state machine's handle and sessions to its leader. */
 import { attemptMsWithin, backoffMs, CALL_BACKOFF } from '../../concurrency/backoff.js';
 import { refuseEarly } from './command-gate.js';
-import { type ChangeId, type Origin, refuseIfAbandoned, requireAwaited } from '../../concurrency/change-origin.js';
+import { type Origin, refuseIfAbandoned, requireAwaited } from '../../concurrency/change-origin.js';
 import { type Environment, sleep } from '../../system/environment.js';
 import { VarveError } from '../../errors/errors.js';
-import { supports } from '../../conventions/features.js';
 import { type BatchTarget, type CommandBatch, withoutCommands } from '../../machine/batcher.js';
 import type { RunningMachine } from '../../machine/running-machine.js';
 import type { AnyStateMachine } from '../../machine/state-machine.js';
@@ -107,13 +106,6 @@ export class MachineRoute implements BatchTarget {
       throw new VarveError('NOT_LEADER', `${this.name}: the state machine is not registered with the controller yet`);
     }
     return askMachine(running, () => callMachine(running, operation, bytes, authorize));
-  }
-
-  /** The identity to store with a client's change; undefined while some replica may be too old to read it. */
-  changeIdOf(origin: Origin): ChangeId | undefined {
-    return origin.changeId && supports(this.#options.plane.controller.state.begunLevel, 'change-identities')
-      ? origin.changeId
-      : undefined;
   }
 
   /** One attempt at `MachineHandle.confirm`. It asks the leader for an offset, which tests the connection that the change will use. */

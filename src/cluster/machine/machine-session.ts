@@ -93,9 +93,7 @@ export class MachineSession<Machine extends AnyStateMachine = AnyStateMachine> {
     if (this.#ended !== undefined) return Promise.reject(this.#ended);
     const refusal = this.#route.refuse(command);
     if (refusal !== undefined) return refusal;
-    return this.#batcher.addCommand(command, body, signal, this.#route.changeIdOf(origin)) as Promise<
-      AnswerOf<Machine>
-    >;
+    return this.#batcher.addCommand(command, body, signal, origin.changeId) as Promise<AnswerOf<Machine>>;
   }
 
   /**
