@@ -46,9 +46,9 @@ export interface AclRule {
   readonly name: string;
   /** Whether the rule covers every name that begins with `name`, which may be empty. */
   readonly isPrefix: boolean;
-  /** Whether the rule denies the right, overriding any rule that allows it. Needs feature level 6. Default false. */
+  /** Whether the rule denies the right, overriding any rule that allows it. Default false. */
   readonly isDeny?: boolean;
-  /** The rule covers only clients at this IP address or in this CIDR block. Needs feature level 6. Default: all. */
+  /** The rule covers only clients at this IP address or in this CIDR block. Default: all. */
   readonly host?: string;
   /**
    * If true, `produce` or `consume` does not include `describeConfigs`, like Kafka's Write and Read. Rules that differ only in this

@@ -33,7 +33,7 @@ export async function listNames(cluster: ClusterClient): Promise<string[]> {
       all.add(name);
       if (name > last) last = name;
     }
-    // Stop when a page adds no name. This also works with older nodes, which return all names each time.
+    // Stop when a page adds no name.
     if (all.size === known) return [...all].sort((a, b) => (a < b ? -1 : 1));
   }
 }

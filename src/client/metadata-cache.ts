@@ -29,7 +29,7 @@ export interface TopicMetadata {
   /** When an append counts as stored: 'sync', 'async' or 'none' (docs/reference/durability.md). */
   readonly flush: string;
   readonly partitions: readonly PartitionMetadata[];
-  /** The largest record batch that the topic accepts. Undefined if an older node answered. */
+  /** The largest record batch that the topic accepts. */
   readonly maxBatchBytes: number | undefined;
 }
 

@@ -136,7 +136,7 @@ export type QueueActivity = readonly [
   published: number,
   delivered: number,
   acknowledged: number,
-  /** The oldest unacknowledged delivery's number, and when its message was stored. Earlier releases omit it. */
+  /** The oldest unacknowledged delivery's number, and when its message was stored. */
   oldestHold?: readonly [delivery: number, storedAt: number] | null,
 ];
 
@@ -168,7 +168,7 @@ export type ActivitySource = {
   readonly disconnect?: (listener: string, address: string) => boolean;
 };
 
-/** The offsets (as clients see them) and size of a partition that the node leads. Earlier releases omit `records`. */
+/** The offsets (as clients see them) and size of a partition that the node leads. */
 export type LeaderActivity = readonly [
   topic: string,
   partition: number,

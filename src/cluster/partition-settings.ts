@@ -24,7 +24,7 @@ export const RESTORED = 'varve.restored';
 export const MIGRATION = 'varve.migration';
 export const COPYING = 'copying';
 
-/** Settings of a topic besides those of its logs. They need at least feature level 4. */
+/** Settings of a topic besides those of its logs. */
 export interface PartitionSettings {
   /**
    * Whether Raft's control batches take offsets. With 'dense' they do not, so the first record has offset 0 and lag
@@ -55,7 +55,7 @@ export interface PartitionSettings {
   /**
    * Setting this or `localRetentionBytes` makes the topic *tiered*: its rolled segments are uploaded to the nodes' `objectStore`, and
    * leave the disks once they are this old. `retentionMs` and `retentionBytes` then limit the whole log. −1: no limit by age. A tiered
-   * topic can never have compaction or a state machine. Needs feature level 6. Default: none.
+   * topic can never have compaction or a state machine. Default: none.
    */
   readonly localRetentionMs?: number;
   /**
@@ -65,7 +65,7 @@ export interface PartitionSettings {
   readonly localRetentionBytes?: number;
   /**
    * The codec in which leaders store new batches, recompressing them if necessary. 'producer' (the default) keeps the
-   * producer's codec. Ignored by state machines. Needs feature level 6.
+   * producer's codec. Ignored by state machines.
    */
   readonly compression?: 'producer' | Compression;
 }

@@ -17,24 +17,23 @@ export interface NodeStatus {
   readonly pid: number;
   /** Milliseconds since the node was started. */
   readonly uptimeMs: number;
-  /** How far the node's clock is ahead of the time that the nodes agree on. Nodes of earlier releases do not report it. */
+  /** How far the node's clock is ahead of the time that the nodes agree on. */
   readonly clockSkewMs?: number;
   /**
-   * Digests that are equal on nodes with the same users file, the same ACL file and settings, and the same token settings, if any. Nodes of
-   * earlier releases do not report them.
+   * Digests that are equal on nodes with the same users file, the same ACL file and settings, and the same token settings, if any.
    */
   readonly accessDigests?: { readonly users: string; readonly acls: string; readonly tokens?: string };
-  /** The node's machine: an id that lasts until it reboots, its cores, and its load average over a minute. Earlier releases omit it. */
+  /** The node's machine: an id that lasts until it reboots, its cores, and its load average over a minute. */
   readonly host?: { readonly machine: string; readonly cores: number; readonly loadAverage: number };
   /** The process's memory usage in bytes. */
   readonly memory: { readonly rss: number; readonly heapUsed: number; readonly external: number };
-  /** The memory that stored state takes. Nodes of earlier releases do not report it. */
+  /** The memory that stored state takes. */
   readonly memoryAccount?: MemoryUsage;
   /** CPU time of the process since it started, in milliseconds. */
   readonly cpu: { readonly userMs: number; readonly systemMs: number };
   /** How late timers fire, in milliseconds, since the last status. */
   readonly eventLoopDelay: { readonly meanMs: number; readonly p99Ms: number; readonly maxMs: number };
-  /** The share of the last 10 to 20 seconds in which the event loop was not idle, from 0 to 1. Earlier releases do not report it. */
+  /** The share of the last 10 to 20 seconds in which the event loop was not idle, from 0 to 1. */
   readonly eventLoopUtilization?: number;
   /** Garbage collections since the process started, and their total pause in milliseconds. */
   readonly garbageCollection: { readonly count: number; readonly totalMs: number };
@@ -74,7 +73,7 @@ export interface NodeStatus {
   readonly replication: ReplicationStatus;
   /** Risks to the cluster's data or availability, one sentence each. */
   readonly warnings: readonly string[];
-  /** The node's own health, as `/readyz` shows it. Nodes of earlier releases do not report it. */
+  /** The node's own health, as `/readyz` shows it. */
   readonly health?: NodeHealth;
 }
 
@@ -84,7 +83,7 @@ export interface NodeHealth {
   readonly reasons: readonly string[];
   /** What needs attention, although clients should still come to this node. */
   readonly warnings: readonly string[];
-  /** The same as data, with the cluster's risks and stalled applications. Missing if there are none, and from earlier releases. */
+  /** The same as data, with the cluster's risks and stalled applications. Missing if there are none. */
   readonly findings?: readonly ReportedFinding[];
 }
 
@@ -100,7 +99,7 @@ export interface ReplicationStatus {
   readonly singleReplica: number;
   /** Partitions below their target replication factor, or created with one replica when the cluster was smaller. */
   readonly lackingReplicas: number;
-  /** Partitions that would go offline if one rack failed, since it has a majority of their voters. Earlier releases omit this. */
+  /** Partitions that would go offline if one rack failed, since it has a majority of their voters. */
   readonly atRisk?: number;
   /** The replication of the internal logs. `isGrowing` means that enough nodes are connected for more voters, which are being added. */
   readonly internalLogs: readonly {
@@ -143,7 +142,7 @@ export interface PartitionStatus {
   readonly remoteStart?: number;
   /** The offset of the next record. */
   readonly logEnd: number;
-  /** Size of this replica's batches. Earlier releases do not report it. */
+  /** Size of this replica's batches. */
   readonly sizeBytes?: number;
   /** Everything below this offset is in the page cache. */
   readonly written: number;
@@ -181,7 +180,7 @@ export interface PartitionStatus {
   readonly recovering?: { readonly survivor: number; readonly obstacle: string; readonly mayLose: boolean };
   /** The unclean recovery by which this replica leads, or has led since its process started; null if there was none. */
   readonly uncleanRecovery: UncleanRecovery | null;
-  /** On the leader: the replicas that a write under acks=all needs, if that is more than one. Earlier releases do not report it. */
+  /** On the leader: the replicas that a write under acks=all needs, if that is more than one. */
   readonly minInSyncReplicas?: number;
   /** On the leader: what it knows of its followers. */
   readonly followers: readonly PeerStatus[];

@@ -12,13 +12,12 @@ export interface CreateTopicOptions extends TopicSettings {
   /** The replication factor; replicas are spread over racks. Default: three, or as many as the cluster has nodes. */
   readonly replicas?: number;
   /**
-   * The node ids of each partition's replicas, with the preferred leader first, instead of `partitions` and `replicas`. Needs feature
-   * level 4.
+   * The node ids of each partition's replicas, with the preferred leader first, instead of `partitions` and `replicas`.
    */
   readonly assignments?: readonly (readonly number[])[];
   /**
    * Text that is stored with the topic for brokers, and means nothing to Varve: at most 100 entries, with names of up to 255 and
-   * values of up to 4,096 characters. Needs feature level 4.
+   * values of up to 4,096 characters.
    */
   readonly properties?: Readonly<Record<string, string>>;
 }

@@ -3,7 +3,7 @@ import type { NodeStatus } from './status.js';
 import type { Reply } from '../rpc/connection.js';
 import type { StatusHeader, StatusReplyHeader } from '../rpc/protocol.js';
 
-/** @param isProbed whether the node first tests its disk and connections (health/probe.ts). Earlier releases ignore that */
+/** @param isProbed whether the node first tests its disk and connections (health/probe.ts) */
 export async function wholeStatus(
   ask: (header: StatusHeader) => Promise<Reply>,
   isProbed = false,

@@ -43,7 +43,7 @@ export interface ForgetCommand {
   readonly forget: string;
 }
 
-/** Removes the committed offsets of these groups in these topics. It needs feature level 6. */
+/** Removes the committed offsets of these groups in these topics. */
 export interface PruneCommand {
   readonly prune: readonly (readonly [name: string, topicId: string])[];
 }

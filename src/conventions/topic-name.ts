@@ -7,7 +7,7 @@ export const TOPIC_PATTERN: RegExp = new RegExp(`^[a-zA-Z0-9._-]{1,${MAX_TOPIC_L
 /** The longest topic name in release 0.1.0. It fits into a directory name (255 bytes) beside partition, topic id and suffix. */
 const SHORT_TOPIC_LENGTH = 200;
 
-/** Whether a topic name is so long that it needs feature level 4 and is shortened in directory names. True of the shortened form too. */
+/** Whether a topic name is so long that it is shortened in directory names. True of the shortened form too. */
 export function isLongTopic(topic: string): boolean {
   return topic.length > SHORT_TOPIC_LENGTH;
 }

@@ -413,9 +413,9 @@ export interface JournalStats {
   /** Counts of fdatasync latencies: bucket i counts those < 2^i × 16 µs; the last one counts the rest. */
   readonly syncLatencyBuckets: readonly number[];
   readonly syncMsTotal: number;
-  /** The time of the journal writes that those syncs covered. Absent in the status of a node of an earlier release. */
+  /** The time of the journal writes that those syncs covered. */
   readonly writeMsTotal?: number;
   readonly fileRolls: number;
-  /** The LSN up to which the journal is on disk. Absent in the status of a node of an earlier release. */
+  /** The LSN up to which the journal is on disk. */
   readonly durableLsn?: number;
 }

@@ -184,7 +184,7 @@ export function decodeReset(payload: Buffer): Reset {
   throw new VarveError('CORRUPT_JOURNAL', "journal record 'reset': this build cannot read it");
 }
 
-/** @param tombstonesRemovedTo a follower's copy of its leader's value, from feature level 7 */
+/** @param tombstonesRemovedTo a follower's copy of its leader's value */
 export function encodeLogStart(offset: number, tombstonesRemovedTo?: number): Buffer {
   const payload = Buffer.allocUnsafe(tombstonesRemovedTo === undefined ? 8 : 16);
   if (tombstonesRemovedTo !== undefined) writeUint64(payload, 8, tombstonesRemovedTo);

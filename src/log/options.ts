@@ -100,7 +100,7 @@ export interface LogOptions {
   readonly retentionBytes: number;
   /** Distance of sparse index entries in bytes. Default 4096. */
   readonly indexIntervalBytes: number;
-  /** Largest record batch. Default 1 MiB, at most 20 MiB; in a cluster below feature level 5, at most 4 MiB. */
+  /** Largest record batch. Default 1 MiB, at most 20 MiB. */
   readonly maxBatchBytes: number;
   /** A producer id expires after this idle time. Default 86,400,000 ms (one day), at least one minute. */
   readonly producerIdExpirationMs: number;
@@ -112,7 +112,7 @@ export interface LogOptions {
   readonly minCompactionLagMs: number;
   /**
    * A record waits at most about this long for compaction (KIP-354): its segment is then rolled, and compacted whatever the dirty
-   * ratio. `minCompactionLagMs` takes precedence. In a cluster it needs feature level 4. Default −1: no limit.
+   * ratio. `minCompactionLagMs` takes precedence. Default −1: no limit.
    */
   readonly maxCompactionLagMs: number;
   /** How long tombstones (records with a null value) stay after their first compaction. Default 24 hours. */

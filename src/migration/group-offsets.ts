@@ -85,7 +85,7 @@ function differenceOf(wanted: GroupOffset, actual: ByPlace): string | undefined 
 export class GroupCopier {
   readonly #clusters: Clusters;
   readonly #migration: string;
-  /** The offsets that were last copied, by group and partition. Below feature level 9, the nodes do not remember that. */
+  /** The offsets that were last copied, by group and partition. Offsets that were copied below feature level 9 carry no mark. */
   readonly #copied = new Map<string, Map<string, number>>();
 
   constructor(clusters: Clusters, migration: string) {

@@ -1,7 +1,6 @@
 /**
  * Pages listings that may not fit one frame header. A request gives the *place* (topic and partition) where its page
- * begins, and the reply gives the place of the next page. An older client gives none and gets everything, if that fits;
- * an older node ignores the place and returns no next one.
+ * begins, and the reply gives the place of the next page. A request without a place gets everything, if that fits.
  *
  * A place is a key, not an index, so an item that exists throughout a listing appears in it exactly once.
  */

@@ -3,7 +3,7 @@
  * subscriptions have QoS 0. The message's own QoS is ignored, so that the messages of one topic stay in order.
  *
  * Such a session still has a queue, which tells every node where the client is and what it has subscribed to, and
- * receives messages from other protocols and from nodes of earlier releases.
+ * receives messages from other protocols.
  */
 import type { Node } from '../../main.js';
 import type { Queue, TopologyEntry } from '../../queue/main.js';

@@ -25,7 +25,7 @@ export interface RetainedQuery {
   readonly stamp: number;
   /** Where to continue: the `next` value of the previous page. */
   readonly from: string | undefined;
-  /** Asks only for the first message with QoS 1. A leader of an earlier release ignores this, and answers with the whole page. */
+  /** Asks only for the first message with QoS 1. */
   readonly firstReliable?: boolean;
 }
 

@@ -149,7 +149,7 @@ async function purge(queue: string, flags: BrokerFlags): Promise<void> {
 
 async function create(queue: string, flags: BrokerFlags & NewQueue): Promise<void> {
   const { maxLength, maxDeliveries, backoffMs, ackTimeoutMs, deadLetterQueue } = flags;
-  // An earlier release refuses a setting that it does not know, even one that is undefined.
+  // The previous release refuses a setting that it does not know, even one that is undefined.
   const settings = {
     maxLength,
     maxDeliveries,

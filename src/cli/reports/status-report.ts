@@ -60,8 +60,7 @@ const TABLE_FRAME_LINES = 4;
 
 /** The node's identity and warnings. */
 function headOf(status: NodeStatus, title: string): string[] {
-  // Older nodes send no warnings.
-  const { nodeId, clusterId, peers, warnings = [] } = status;
+  const { nodeId, clusterId, peers, warnings } = status;
   const health = reportedHealth(status);
   return [
     `node ${nodeId} of cluster ${clusterId}, ${title}`,

@@ -12,7 +12,6 @@ export async function checkRules({ brokers, tls, timeoutMs }: Target): Promise<F
     resolveClientOptions({ brokers, requestTimeoutMs: timeoutMs, ...(tls && { tls }) }),
   );
   try {
-    // A node of an earlier release ignores the header, and answers with all that it has.
     const { body } = await cluster.requestAny('the ACL rules', FrameType.DescribeAccess, ['unmatched']);
     const { unmatched = [] } = JSON.parse(body.toString()) as Pick<AccessDescription, 'unmatched'>;
     return unmatched.map((flaw) => warning('rules', flaw, 'See "varve acl list" and "varve policy list".'));

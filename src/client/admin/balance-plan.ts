@@ -20,7 +20,7 @@ import { invalid } from '../../errors/arguments.js';
 export interface NodeShare {
   readonly replicas: number;
   readonly leaders: number;
-  /** The size of the node's replicas. A node of an earlier release reports no size for the partitions that it leads. */
+  /** The size of the node's replicas. */
   readonly bytes: number;
   /** Bytes a second that are written to the node's replicas, counted twice where it is the preferred leader. 0 in a nearly idle cluster. */
   readonly traffic?: number;

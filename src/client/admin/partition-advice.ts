@@ -1,5 +1,4 @@
 /** Diagnoses a partition and advises the operator. Pure. */
-import { isInternalTopic } from '../../conventions/topic-name.js';
 import { CONTROLLER_LOG } from '../../cluster/node-options.js';
 import { describeLoss } from '../../cluster/replica/unclean-recovery.js';
 import type { PartitionDescription, ReplicaDescription } from './partition-description.js';
@@ -67,7 +66,6 @@ export function growthAdvice(
     return [
       `${has}: the cluster grows it to ${wanted} by itself once ${wanted} nodes are connected and have room for it`,
     ];
-  if (isInternalTopic(topic)) return [`${has}: the cluster adds more once all nodes run at feature level 4`];
   return [
     `${has}, because the cluster had one node when it was created: run "varve topic alter ${topic}:targetReplicas=3", or set 1 to keep it so`,
   ];

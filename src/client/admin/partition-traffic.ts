@@ -1,4 +1,4 @@
-/** Measures how fast partitions are written to, from the statuses of their leaders. Nodes of earlier releases report enough for that. */
+/** Measures how fast partitions are written to, from the statuses of their leaders. */
 import type { PartitionStatus } from '../../cluster/status.js';
 import { NOTABLE_BYTES_PER_SECOND } from '../../controller/balance/traffic-plan.js';
 import { type Environment, sleep } from '../../system/environment.js';

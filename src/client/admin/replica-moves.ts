@@ -1,6 +1,6 @@
 /**
- * Asks partitions' leaders for replica moves (cluster/moves/mover.ts), and polls until they are done. From feature level 8 on, the
- * cluster stores a move and finishes it without this client. Below that, each poll states the move again.
+ * Asks partitions' leaders for replica moves (cluster/moves/mover.ts), and polls until they are done. The cluster stores a move,
+ * and finishes it without this client.
  */
 import { backoffMs, CALL_BACKOFF } from '../../concurrency/backoff.js';
 import { sleep } from '../../system/environment.js';

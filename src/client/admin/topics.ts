@@ -52,7 +52,7 @@ export interface NodeDescription {
   readonly isUp: boolean;
   /** The addresses that the node advertises to clients, by listener name. */
   readonly advertised: Readonly<Record<string, Address>>;
-  /** The feature level that the node announces. Missing if it is not connected, or if an earlier release answered. */
+  /** The feature level that the node announces. Missing if it is not connected. */
   readonly featureLevel?: number;
   /** The highest feature level of the node's build. It is above `featureLevel` while the node is held back. */
   readonly supportedFeatureLevel?: number;

@@ -25,7 +25,7 @@ export interface FetchedBatches {
   readonly highWatermark: number;
   /** The first offset that the partition still has. */
   readonly logStart: number;
-  /** Where the first open transaction begins, or else the high watermark. Missing if the leader is below feature level 4. */
+  /** Where the first open transaction begins, or else the high watermark. */
   readonly lastStableOffset?: number;
   /** With 'read_committed': the aborted transactions whose records have to be skipped, if any, sorted by first offset. */
   readonly abortedTransactions?: readonly AbortedRange[];

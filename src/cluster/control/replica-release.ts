@@ -160,7 +160,6 @@ export class ReplicaRelease {
     };
     let from = start;
     do {
-      // An earlier release does not serve the channel, so the log stays until that node is upgraded.
       const proof = await this.#channel.request(node, { ...request, from }).catch(() => undefined);
       if (proof?.state !== 'intact') return { kind: proof?.state ?? 'unreachable', node };
       if (!proof.isSameHistory && !replica.recovery.mayDiscardRecords) return { kind: 'other-history' };

@@ -58,7 +58,7 @@ function describeDoubt(doubt: Doubt): string {
     case 'changed':
       return 'the local replica is busy';
     case 'unreachable':
-      return `node ${doubt.node} does not answer, or runs an earlier release`;
+      return `node ${doubt.node} does not answer`;
     case 'missing':
     case 'behind':
     case 'corrupted':

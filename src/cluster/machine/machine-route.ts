@@ -100,8 +100,8 @@ export class MachineRoute implements BatchTarget {
     if (!replica.isLeader) throw replica.notLeader();
     const running = machines.of(replica);
     if (running === undefined) throw await machines.refusal(replica);
-    // A configured topic is served before the controller has registered it. Refuse calls until then: only registration proves that no node
-    // is too old to read these requests.
+    // A configured topic is served before the controller has registered it. Refuse calls until then, since only the controller's
+    // record tells every node that the topic holds a machine.
     if (plane.controller.state.topicOf(topicId)?.settings['machine'] === undefined) {
       throw new VarveError('NOT_LEADER', `${this.name}: the state machine is not registered with the controller yet`);
     }

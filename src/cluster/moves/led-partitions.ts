@@ -20,7 +20,7 @@ type LedPartition = readonly [
 
 export interface PartitionReport {
   readonly led: readonly LedPartition[];
-  /** The sizes of the replicas that know of no leader. Release 0.5.0 does not report them. */
+  /** The sizes of the replicas that know of no leader. */
   readonly leaderless?: readonly (readonly [key: string, bytes: number])[];
   /** @see NodeFacts.releasable */
   readonly releasable: readonly (readonly [key: string, bytes: number])[];

@@ -36,7 +36,7 @@ export class ClusterQuotas {
 
   /**
    * Makes all of the changes, in order, or none. Resolves when this node has them; the others follow within a heartbeat.
-   * @throws VarveError INVALID_ARGUMENT; UNSUPPORTED_VERSION below feature level 6; TIMEOUT, after which they may still take effect
+   * @throws VarveError INVALID_ARGUMENT; TIMEOUT, after which they may still take effect
    */
   async change(given: readonly QuotaChange[], { by, origin = NO_CLIENT }: ChangeAccessOptions = {}): Promise<void> {
     await this.store(given, by?.names, origin);

@@ -36,7 +36,7 @@ export interface LoadActivity {
   readonly eventLoopUtilization?: number | undefined;
   readonly memoryBytes: number;
   readonly disk: { readonly freeBytes: number; readonly totalBytes: number } | null;
-  /** The nodes on that disk, including this one. Earlier releases omit it. */
+  /** The nodes on that disk, including this one. */
   readonly nodesOnDisk?: readonly number[];
 }
 

@@ -146,7 +146,7 @@ export interface NodeFigures
   > {
   readonly store: StoreStats;
   readonly diskFailed: boolean;
-  /** Why the disk failed; empty if it has not. Nodes of earlier releases do not report it. */
+  /** Why the disk failed; empty if it has not. */
   readonly diskFailure?: string;
   /** The nodes that a new cluster still waits for before it can bootstrap. */
   readonly missingFounders: readonly number[];

@@ -246,7 +246,7 @@ export class Cluster {
   }
 
   /**
-   * Changes `view.topicDefaults`; null removes one. Existing topics keep their settings. Needs feature level 6.
+   * Changes `view.topicDefaults`; null removes one. Existing topics keep their settings.
    * @throws VarveError INVALID_ARGUMENT, UNSUPPORTED_VERSION, TIMEOUT
    */
   alterTopicDefaults(changes: Pick<TopicChanges, keyof TopicDefaults>, options: RetryOptions = {}): Promise<void> {
@@ -338,7 +338,7 @@ export class Cluster {
 
   /**
    * Starts a replica move that the cluster finishes by itself, through restarts and elections. `view.reassignments` lists it until
-   * then. It waits for target nodes that are down. Needs feature level 4.
+   * then. It waits for target nodes that are down.
    * @param nodes the new replicas, with the preferred leader first; null cancels the move in progress, if there is one
    * @throws VarveError CHANGE_FAILED if a new replica's disk lacks room; INVALID_ARGUMENT, UNKNOWN_TOPIC, UNKNOWN_PARTITION,
    *   UNSUPPORTED_VERSION, TIMEOUT

@@ -8,7 +8,7 @@ import type { TransactionResult } from '../../record/transaction-marker.js';
 export interface PartitionOptions {
   /**
    * Sends each call to the partition's leader if that is another node, instead of failing with NOT_LEADER. A call is sent once:
-   * during an election it still fails with a retriable error. Needs feature level 4 on the leader. Default false.
+   * during an election it still fails with a retriable error. Default false.
    */
   readonly forward?: boolean;
 }

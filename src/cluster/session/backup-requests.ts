@@ -27,7 +27,7 @@ import { restoreLog } from './restore-requests.js';
 type Host = ControllerRequestHost & ReplicaRequestHost;
 type LogRow = ListLogsReplyHeader[0][number];
 
-/** From feature level 5, the reply to ReadLog says whether compaction has left its batches as they were written. */
+/** The reply to ReadLog says whether compaction has left its batches as they were written. */
 export type LogPieceHeader = [...ReadLogReplyHeader, isOriginal?: boolean];
 
 /** The limit on topics in one reply, so that it fits a frame's header even with the longest names. */

@@ -8,7 +8,7 @@ import type { Environment } from '../../system/environment.js';
 const MAX_IDENTITY_BYTES = 32 * 1024;
 
 /**
- * @param identity the frame's body, which is empty if the client runs an earlier release
+ * @param identity the frame's body, which is empty if the client sent no identity
  * @throws VarveError PROTOCOL_ERROR
  */
 export function originOf(connection: Connection, identity: Buffer, environment: Environment): Origin {

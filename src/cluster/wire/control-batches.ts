@@ -5,7 +5,7 @@
  *                   start, and the header "varve.remote" has the remote log (src/tier/remote-log.ts)
  *   Configuration   the membership from here on, committed or not: UTF-8 JSON, members as [node id, directory id]
  *                   {"version":1,"voters":[[1,"…"],…],"outgoing":[],"learners":[]}
- *                   From feature level 9 on, a recovery's configuration may also have "isProvisional":true
+ *                   A recovery's configuration may also have "isProvisional":true
  *
  * A tracker holds each uncommitted LogStart batch: added when appended, dropped when a truncation removes it, taken when the high
  * watermark passes it. After a restart the part of the log above the stored high watermark is scanned once; what lies below it

@@ -6,7 +6,7 @@
  *   1 pre-vote, 2 vote               [type, term, last epoch, end, transfer 0 | 1, led]
  *   3 pre-vote-reply, 4 vote-reply   [type, term, 0 refused | 1 granted | 2 a vote granted by `longest-log`]
  *   5 append                         [type, term, start, prev epoch, end, high watermark, counted, recovery end or −1]
- *                                    and from feature level 7 `tombstonesRemovedTo`, if beyond start; + batches in the body
+ *                                    and `tombstonesRemovedTo`, if beyond start; + batches in the body
  *   6 append-reply                   [type, term, rejected start, hint epoch, hint end, written, durable, generation,
  *                                     abstaining 0 | 1]
  *   7 heartbeat                      [type, term, high watermark, round, counted, recovery end or −1]

@@ -2,7 +2,7 @@
  * Direct reply-to. A reply is not stored: it is sent to the node of the requester's channel, and written to its socket.
  *
  * The requester's address is also the name of an exclusive queue. That tells every node where the channel is and
- * whether it still exists, and it takes the replies that cannot go directly: those of other protocols, older nodes,
+ * whether it still exists, and it takes the replies that cannot go directly: those of other protocols,
  * transactions and dead-lettering, large ones, and those to a full socket. In the last two cases later replies follow
  * them, so that the order is kept.
  */

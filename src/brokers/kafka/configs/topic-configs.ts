@@ -28,7 +28,7 @@ const MIB = 1024 * KIB;
 const DAY_MS = 86_400_000;
 /** The engine's longest duration. */
 const CENTURY_MS = 100 * 365 * DAY_MS;
-/** The maximum batch size below feature level 5, and from that level on. */
+/** The maximum batch size of the first releases, which a stored topic may still have, and the present one. */
 const BATCH_LIMITS: readonly number[] = [4 * MIB, 20 * MIB];
 const PROPERTY_PREFIX = 'kafka.';
 
@@ -84,7 +84,7 @@ const unclean: Mapping = {
   fromSetting: (setting) => String(setting === 'longest-log'),
 };
 
-/** Maps `compression.type`. The controller derives the setting from the stored topic property, once the feature level allows it. */
+/** Maps `compression.type`. The controller derives the setting from the stored topic property. */
 const compression: Mapping = {
   setting: 'compression',
   toSetting: (value) => (value === 'uncompressed' ? 'none' : value),

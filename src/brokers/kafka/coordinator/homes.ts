@@ -20,7 +20,7 @@ const NODES_PER_PARTITION_MAX = 1.5;
 /** Longer keys stay in the first six partitions, so that a key and its short name (short-names.ts) have the same home. */
 const SPREAD_LENGTH_MAX = 200;
 
-/** The command that seals partition `index`, and its part of a snapshot. Needs feature level 9. */
+/** The command that seals partition `index`, and its part of a snapshot. */
 export interface Seal {
   readonly type: 'seal';
   readonly index: number;

@@ -16,7 +16,7 @@ export interface KafkaSettings {
   readonly connectionIdleMs?: number;
   /** `transaction.max.timeout.ms`: the longest timeout that a transactional producer may ask for. Default 900,000. */
   readonly transactionMaxTimeoutMs?: number;
-  /** `transactional.id.expiration.ms`: how long an unused transactional id is kept. From feature level 6. Default 7 days. */
+  /** `transactional.id.expiration.ms`: how long an unused transactional id is kept. Default 7 days. */
   readonly transactionalIdExpirationMs?: number;
   /** `group.initial.rebalance.delay.ms`: how long an empty classic group waits for a second member. Default 0. */
   readonly groupInitialRebalanceDelayMs?: number;

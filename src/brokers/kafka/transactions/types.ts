@@ -97,13 +97,13 @@ export interface AbortHangingCommand {
   readonly participant: Participant;
 }
 
-/** Retires those of the listed transactional ids that were used once. It needs feature level 6. */
+/** Retires those of the listed transactional ids that were used once. */
 export interface RetireCommand {
   readonly type: 'retire';
   readonly ids: readonly string[];
 }
 
-/** Sets how long idle transactional ids are kept, including existing ones. It needs feature level 6. */
+/** Sets how long idle transactional ids are kept, including existing ones. */
 export interface ConfigureCommand {
   readonly type: 'configure';
   readonly idExpiryMs: number;

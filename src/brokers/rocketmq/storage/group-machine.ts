@@ -41,7 +41,7 @@ export type GroupCommand =
       readonly group: string;
       readonly client: string;
       readonly connection: number;
-      /** Whether the join keeps the client's connections to other nodes. It is a member until the last one ends. Needs feature level 5. */
+      /** Whether the join keeps the client's connections to other nodes. It is a member until the last one ends. */
       readonly keepsOthers?: boolean;
     }
   | { readonly type: 'leave'; readonly group: string; readonly client: string; readonly connection: number | null }
@@ -51,7 +51,7 @@ export type GroupCommand =
       readonly group: string;
       readonly client: string;
       readonly queues: readonly QueueRef[];
-      /** Starts the timer that extends locks after a jump of the cluster's time. It needs feature level 5. */
+      /** Starts the timer that extends locks after a jump of the cluster's time. */
       readonly ticks?: boolean;
     }
   /** `reset` and `delete` answer false, and do nothing, while the group has members. */

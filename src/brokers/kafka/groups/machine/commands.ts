@@ -115,7 +115,7 @@ export interface Reconcile extends ConsumerClaim {
 /** The properties that a share group member sends in ShareGroupHeartbeat. */
 export type ShareProfile = Pick<ConsumerProfile, 'clientId' | 'clientHost' | 'rackId' | 'topicNames'>;
 
-/** A member of a share group joins or changes its profile. The commands of share groups need feature level 5. */
+/** A member of a share group joins or changes its profile. */
 export interface ShareJoin extends MemberRef {
   readonly type: 'share-join';
   readonly group: string;
