@@ -157,7 +157,6 @@ async function create(directory: string, flags: BrokerFlags & { readonly topic?:
     const what = 'its oldest records were deleted during the backup, and are not in it';
     process.stderr.write(`varve: warning: ${topic}-${partition}: ${what}\n`);
   }
-  warnIfInconsistent(manifest);
   const uploaded = manifest.uploadedBytes === undefined ? '' : `, of which ${mib(manifest.uploadedBytes)} uploaded`;
   print(flags.json === true ? manifest : `created ${summaryOf(manifest)}${uploaded}`);
 }

@@ -12,7 +12,6 @@ import { VarveError } from '../../errors/errors.js';
 import { formatAddress } from '../../input/address.js';
 import { readTlsCredentials, type TlsOptions } from '../../rpc/tls-credentials.js';
 import { plural } from '../reports/plural.js';
-import { remarksOf } from '../reports/status-report.js';
 import { type Probe, probe } from './address-probe.js';
 import { judgeCores } from './core-checks.js';
 import {
@@ -339,18 +338,7 @@ function judgeReplicas(statuses: readonly NodeStatus[]): readonly Finding[] {
   const findings = statuses.flatMap((status) => {
     const judge = status.replication.offline > 0 ? failure : warning;
     const untold = status.warnings.filter((text) => told.size < told.add(text).size);
-    // A node's own judgment covers its replicas, but nodes of earlier releases report none.
-    const replicas = status.health === undefined ? [status.controller, status.positions, ...status.partitions] : [];
-    const troubled = replicas.flatMap((replica) =>
-      remarksOf({ ...replica, throttled: false }, status).map(
-        (remark) => `${replica.topic}-${replica.partition}: ${remark}`,
-      ),
-    );
-    const more = troubled.length > 1 ? ` (and ${troubled.length - 1} more)` : '';
-    return [
-      ...untold.map((text) => judge('replicas', text, advice)),
-      ...troubled.slice(0, 1).map((text) => warning('replicas', `node ${status.nodeId}, ${text}${more}`, advice)),
-    ];
+    return untold.map((text) => judge('replicas', text, advice));
   });
   // A node that is not ready may lack replicas that its status does not list.
   if (!statuses.every(servesAll)) return findings;
