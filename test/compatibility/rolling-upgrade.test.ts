@@ -9,6 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { emulatedMachine } from '../../harness/emulation/limits.js';
 import { freePorts } from '../../harness/free-ports.js';
+import { varve as runVarve } from '../cli/varve.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 import { inSync, lead, produce, readPartition } from './cluster-data.mjs';
 import { buildRelease, loadPackage, ROOT } from './release.mjs';
@@ -355,5 +356,42 @@ test.each([
     for (const id of order.filter((each) => !voters.includes(each)))
       await eventually(async () => expect(await logEnd(id), `the log of node ${id}`).toBe(0));
     expect(nodes.problems.filter((line) => /bad-message|machine-ended|fatal/.test(line))).toEqual([]);
+  },
+);
+
+test(
+  'a release that is held below the minimum level is released by the new command, and then upgraded',
+  onRequest('UPGRADE'),
+  async () => {
+    const [release, ports] = [buildRelease(), await freePorts(3)];
+    const nodes = nodeProcesses(temporaryDirectory(), ports);
+    const held = ['--feature-level', `${RELEASE_FEATURE_LEVEL - 1}`];
+    const [varve, brokers] = [loadPackage(ROOT), ports.map((port) => `127.0.0.1:${port}`)];
+    const admin = new varve.Admin({ brokers });
+    onTestFinished(() => admin.close());
+    const eventually = (check) => vi.waitFor(check, { timeout: 100_000, interval: 300 });
+    const succeeds = (...args: string[]) =>
+      eventually(async () => expect(await runVarve(...args, '--broker', brokers.join())).toMatchObject({ code: 0 }));
+    await Promise.all(IDS.map((id) => nodes.start(id, release, ...held)));
+    await eventually(() => admin.createTopic('kept', { replicas: 3 }));
+    await produce({ varve, brokers }, 'kept', [{ value: 'kept' }]);
+
+    // The new build refuses the hold, and the release starts again.
+    await succeeds('node', 'can-stop', '1');
+    await nodes.stop(1, 'SIGTERM');
+    await expect(nodes.start(1, ROOT, ...held)).rejects.toThrow('cannot hold feature level');
+    await nodes.start(1, release, ...held);
+
+    await succeeds('cluster', 'upgrade');
+    for (const id of IDS) {
+      await succeeds('node', 'can-stop', `${id}`);
+      await nodes.stop(id, 'SIGTERM');
+      await nodes.start(id, ROOT, ...held);
+    }
+    expect((await admin.describeCluster()).featureLevel).toBe(RELEASE_FEATURE_LEVEL);
+    await succeeds('cluster', 'upgrade');
+    expect((await admin.describeCluster()).featureLevel).toBeGreaterThan(RELEASE_FEATURE_LEVEL);
+    expect((await readPartition({ varve, brokers, admin }, 'kept', 0)).records).toMatchObject([{ value: 'kept' }]);
+    expect(nodes.problems.filter((line) => /bad-message|machine-ended|peer-refused|fatal/.test(line))).toEqual([]);
   },
 );
