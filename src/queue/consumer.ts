@@ -132,8 +132,7 @@ export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
   }
 
   giveBack(): void {
-    if (this.#isPaused && this.#session.supports('shard-version-2'))
-      this.#yield(this.#onYield ?? ((reclaim) => (this.#reclaim = reclaim)));
+    if (this.#isPaused) this.#yield(this.#onYield ?? ((reclaim) => (this.#reclaim = reclaim)));
   }
 
   onSettled(): boolean {
@@ -199,8 +198,7 @@ export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
   async #drain(): Promise<void> {
     const session = this.#session;
     this.#allSettled = new Signal();
-    if (!session.supports('shard-version-2')) void this.cancel();
-    else if (this.#ended === undefined) this.#yield(() => {});
+    if (this.#ended === undefined) this.#yield(() => {});
     const isAnswering = await this.#whenNothingIsHeld();
     const cancelled = this.cancel();
     if (isAnswering) await session.lifetime.within(DRAIN_SILENCE_MS.allSettled, cancelled);
@@ -300,7 +298,7 @@ export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
     if (this.#isWaitingForHandlers) return;
     this.#isWaitingForHandlers = true;
     let reclaim: (() => Promise<void>) | undefined;
-    if (this.#session.supports('shard-version-2')) this.#yield((given) => (reclaim = given));
+    this.#yield((given) => (reclaim = given));
     await this.#handlers!.until(() => this.#mayStartHandler || this.#ended !== undefined);
     this.#isWaitingForHandlers = false;
     if (this.#ended !== undefined || this.#session.isEnded) return;
@@ -326,8 +324,7 @@ export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
     const look = (): void => {
       this.#isYieldTimerSet = false;
       const hasWaited = (this.#waiting[0]?.number ?? Infinity) <= number;
-      if (hasWaited && this.#onYield !== undefined && this.#session.supports('shard-version-2'))
-        this.#yield(this.#onYield);
+      if (hasWaited && this.#onYield !== undefined) this.#yield(this.#onYield);
       else this.#watchWaiting();
     };
     this.#isYieldTimerSet = true;
