@@ -6,7 +6,6 @@
  * shards that use their share also split the node's free memory. They stay below the memory alarm, which would block
  * publishers.
  */
-import { supports } from '../conventions/features.js';
 import type { Node } from '../main.js';
 import { TIMES_FREE } from './shard/session-holds.js';
 import type { HoldQuota } from './shard/shard-commands.js';
@@ -45,7 +44,7 @@ export class HoldQuotas {
   update({ index, deliveryBytes, lastSession: session }: QuotaUser): void {
     const { cluster, memory } = this.#node;
     const { view } = cluster;
-    if (session === undefined || !supports(view.featureLevel, 'shard-version-3')) return;
+    if (session === undefined) return;
     const shareBytes = shardShareBytes(this.#node);
     const grownBytes = deliveryBytes > shareBytes / 2 ? deliveryBytes + this.#spareBytes(shareBytes) : 0;
     const bytes = Math.max(shareBytes, Math.floor(grownBytes));

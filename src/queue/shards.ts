@@ -230,7 +230,7 @@ export class Shards {
   #update(): void {
     const topic = this.#node.cluster.view.topic(SHARD_TOPIC);
     const counts = topic === undefined ? [] : shardCounts(topic);
-    // Update the quotas, since the feature level, the replicas or the memory alarm may have changed.
+    // Update the quotas, since the replicas or the memory alarm may have changed.
     for (const shard of this.all) if (shard.lastSession?.receivers.size) shard.sendQuota();
     this.#followLevel();
     if (counts.length <= this.#counts.length) return;
