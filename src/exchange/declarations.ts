@@ -193,7 +193,7 @@ export async function declareQueue(host: VirtualHost, request: QueueRequest): Pr
   const deadLetterExchange = request.arguments.get('x-dead-letter-exchange')?.text;
   const { node } = host.router;
   const isChosen = deadLetterExchange !== undefined;
-  const declarer = type === 'stream' ? undefined : declarerFor(node, host.access, isChosen);
+  const declarer = type === 'stream' ? undefined : declarerFor(host.access);
   const settings = withDeclarer(settingsOf(declaration, where, host.owners.nodeId), declarer);
   if (existing === undefined && deadLetterExchange !== undefined) {
     host.authorize('read', 'queue', name);

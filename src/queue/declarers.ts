@@ -4,7 +4,6 @@
  * first declarer is stored in the queue's metadata, and later ones in topology entries. A queue without a declarer,
  * such as an administrator's, has the cluster's rights. A target that a policy has chosen needs no right, but must not be denied.
  */
-import { supports } from '../conventions/features.js';
 import { type ClientAccess, type Node, VarveError } from '../main.js';
 import { deniedTargetsOf, hasRight, type Requester, type Right, requireRights } from './contract/rights.js';
 import type { Queue, QueueSettings, Topology } from './contract/types.js';
@@ -16,19 +15,10 @@ const ADMINISTRATOR = '';
 
 type Client = Requester['access'];
 
-/** The principal to store with a message that is routed later. */
-export function storablePrincipal(node: Node, principal: string | undefined): string | undefined {
-  return supports(node.cluster.view.featureLevel, 'queue-principals') ? principal : undefined;
-}
-
-/**
- * The principal to store with a queue that this client declares. An administrator's is stored only if a rule denies it a target.
- * @param choosesTarget false if only a policy can give the queue a dead-letter target
- */
-export function declarerFor(node: Node, client: Client, choosesTarget = true): string | undefined {
-  if (!choosesTarget && !supports(node.cluster.view.featureLevel, 'policy-declarers')) return undefined;
+/** The principal to store with a queue that this client declares. An administrator's is stored only if a rule denies it a target. */
+export function declarerFor(client: Client): string | undefined {
   const isUnbound = client.allows('admin') && deniedTargetsOf(client) === undefined;
-  return isUnbound ? undefined : storablePrincipal(node, client.principal);
+  return isUnbound ? undefined : client.principal;
 }
 
 export function firstDeclarerOf({ settings }: Queue): string | undefined {
@@ -66,7 +56,7 @@ export async function addDeclarer(
   const accessOf = (principal: string): ClientAccess => node.security.accessOfPrincipal(principal);
   const name = client.principal === ADMINISTRATOR ? ADMINISTRATOR : accessOf(client.principal).names[0];
   if (known.map(accessOf).some((other) => other.names[0] === name && hasAll(other, rights))) return;
-  const value = declarerFor(node, client) ?? ADMINISTRATOR;
+  const value = declarerFor(client) ?? ADMINISTRATOR;
   for (const key of keysOf(queue)) {
     const holder = topology.entry(key)?.value as string | undefined;
     if (holder === ADMINISTRATOR) return;

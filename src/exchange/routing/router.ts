@@ -6,7 +6,7 @@
  * A delayed message is a timer in a hidden queue, and is routed by the bindings and rights of the moment at which it is due.
  */
 import { type ClusterAccess, type Node, Pacer } from '../../main.js';
-import { declarersOf, onBehalfOf, storablePrincipal } from '../../queue/declarers.js';
+import { declarersOf, onBehalfOf } from '../../queue/declarers.js';
 import {
   type DeadLetter,
   type DeadLetterRoute,
@@ -122,7 +122,7 @@ export class Router {
     // As with RabbitMQ's plugin, consumers see the delay negated. That also keeps it from being applied twice.
     const waitMs = Math.min(delayOf(headers), TTL_MS_MAX);
     const later = { ...properties, headers: changed(headers, { 'x-delay': Field.long(-waitMs) }) };
-    const principal = storablePrincipal(this.node, sender?.access.principal);
+    const principal = sender?.access.principal;
     const annotations = changed(envelope.annotations, {
       sender: principal === undefined ? undefined : Field.text(principal),
       'delayed-by': Field.array(delayedBy.map((exchange) => Field.text(exchange.name))),

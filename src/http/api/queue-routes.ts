@@ -122,7 +122,7 @@ export const queueRoutes = {
       // Require consume, because dead-lettering exposes this queue's messages to readers of the dead-letter queue.
       requireOnQueue(caller, 'consume', queue);
       await queueFor(call, 'produce', deadLetterQueue);
-      const isNew = await createQueue(engine, caller, queue, settings, declarerFor(data.node, caller.access));
+      const isNew = await createQueue(engine, caller, queue, settings, declarerFor(caller.access));
       const created = await queueFor(call, 'admin', queue);
       await addDeclarer(data.node, engine.topology, created, caller.access, rightsToForward(queue, deadLetterQueue));
       return { isNew };

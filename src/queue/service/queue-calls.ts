@@ -60,7 +60,7 @@ export class QueueService implements Served<Omit<QueueCalls, 'route' | 'start'>>
       const existing = engine.topology.queue(target);
       if (existing !== undefined) engine.topicQueues?.authorize?.(caller, 'produce', existing);
     }
-    const declarer = declarerFor(this.#node, caller.access, target !== undefined);
+    const declarer = declarerFor(caller.access);
     const { queue, isNew, stats } = await engine.declareFor(NO_CLIENT, name, withDeclarer(settings, declarer));
     if (isNew || known !== undefined) caller.access.changed(isNew ? 'created' : 'altered', { type: 'queue', name });
     if (target !== undefined)

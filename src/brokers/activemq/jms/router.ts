@@ -8,7 +8,7 @@
  * the message *unfiltered*, and its consumer drops what the selector rejects.
  */
 import { invariant, type MemoryAccount, type Node, Pacer } from '../../../main.js';
-import { onBehalfOf, storablePrincipal } from '../../../queue/declarers.js';
+import { onBehalfOf } from '../../../queue/declarers.js';
 import {
   type DeadLetterReason,
   type Message,
@@ -185,7 +185,7 @@ export class Router {
       if (requester !== undefined && destination.type === 'queue') authorizeNamed(requester, [queue]);
       const principal = requester?.access.principal;
       const stored =
-        destination.type === 'topic' ? { ...message, sender: storablePrincipal(this.#node, principal) } : message;
+        destination.type === 'topic' ? { ...message, sender: principal } : message;
       return { queues: [queue], message: toStored(stored, this.now(), delayMs, origin), steps };
     }
     const queues: Queue[] = [];
