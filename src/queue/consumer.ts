@@ -42,8 +42,6 @@ export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
   /** Deliveries received and not settled. Those settled by a transaction stay counted. */
   #unsettledCount = 0;
   #isStarted = false;
-  /** Whether the consumer has a remote client that the shard does not know of, because the cluster was not upgraded when it started. */
-  #isUnidentified = false;
   #isPaused = false;
   /** The `onYield` callback given to the current `pause`. */
   #onYield: Parameters<QueueConsumer['pause']>[0];
@@ -89,7 +87,6 @@ export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
   async start(wait?: SessionWait): Promise<ShardErrorCode | null> {
     const session = this.#session;
     const { priority = 0, exclusive: isExclusive = false, single: isSingle = false, filter, client } = this.#options;
-    this.#isUnidentified = client !== undefined && !session.supports('shard-version-5');
     const settings = {
       prefetch: this.#prefetch,
       priority,
@@ -97,7 +94,7 @@ export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
       isSingle,
       isFiltered: filter !== undefined,
       limit: this.#limit,
-      ...(client !== undefined && !this.#isUnidentified && { client }),
+      ...(client !== undefined && { client }),
       ...(wait !== undefined && { awaited: wait.sessions }),
     };
     try {
@@ -123,12 +120,6 @@ export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
     this.#copies ??= new Map();
     this.#copies.set(delivery, copy);
     WaitingCopies.of(this.#session.lifetime).hold(this, copy);
-  }
-
-  onUpgrade(): void {
-    if (!this.#isUnidentified || !this.#session.supports('shard-version-6')) return;
-    this.#isUnidentified = false;
-    this.#session.send<'identify'>(['identify', this.#id, this.#options.client!]);
   }
 
   giveBack(): void {
@@ -173,11 +164,11 @@ export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
   }
 
   handOver(): Promise<void> {
-    return this.#cancel(['cancel', this.#id, this.#lastSeen, this.#session.supports('shard-version-5')]);
+    return this.#cancel(['cancel', this.#id, this.#lastSeen, true]);
   }
 
   interrupt(): Promise<void> {
-    return this.#cancel(['cancel', this.#id, this.#lastSeen, false, this.#session.supports('shard-version-5')]);
+    return this.#cancel(['cancel', this.#id, this.#lastSeen, false, true]);
   }
 
   #cancel(command: CommandOf<'cancel'>): Promise<void> {

@@ -9,7 +9,6 @@
  *
  * Either way the messages return to their places before the client gets later ones. Consumers that are already running are not held up.
  */
-import { supports } from '../conventions/features.js';
 import type { Channel, MachineHandle, Node, RunningMachine } from '../main.js';
 import type { Departures } from './departures.js';
 import type { ShardMachine } from './shard/shard-machine.js';
@@ -51,7 +50,6 @@ export class AbsentSessions {
 
   /** False if this node's own replica shows that no session is absent, which saves asking the leader. */
   get mayExist(): boolean {
-    if (!supports(this.#node.cluster.view.featureLevel, 'shard-version-5')) return false;
     const running = this.#handle.local;
     if (running === undefined || running.machine.state.ending.size > 0) return true;
     // A lagging replica may not have the sessions of this node's previous process yet. Those precede this process's sessions in the log, so

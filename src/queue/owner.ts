@@ -70,7 +70,7 @@ export class Owner implements QueueOwner {
 
   async adopt(queue: Queue, connection: number): Promise<boolean> {
     const { session } = this.#shards.of(queue);
-    if (!this.isOpen || !session.supports('shard-version-5')) return false;
+    if (!this.isOpen) return false;
     const adopted = session.submit<'adopt'>(['adopt', queue.id, this.id, connection]).then((refusal) => {
       if (refusal === 'QUEUE_IN_USE')
         throw new VarveError(refusal, `queue ${JSON.stringify(queue.name)} belongs to a later connection`);

@@ -103,7 +103,6 @@ export class Shards {
   readonly #onError: (error: Error) => void;
   /** The history of shard counts, with the current one last. */
   #counts: readonly number[] = [];
-  #featureLevel = 0;
   readonly #awaited = new Map<Shard, (() => void)[]>();
   #onAdded: (shard: Shard) => void = () => {};
 
@@ -219,20 +218,11 @@ export class Shards {
     throw new VarveError('INVALID_CONFIG', `topic "${SHARD_TOPIC}" has lost shards: restore a backup`);
   }
 
-  #followLevel(): void {
-    const { featureLevel } = this.#node.cluster.view;
-    if (featureLevel === this.#featureLevel) return;
-    this.#featureLevel = featureLevel;
-    for (const { lastSession } of this.all)
-      for (const receiver of lastSession?.receivers.values() ?? []) receiver.onUpgrade?.();
-  }
-
   #update(): void {
     const topic = this.#node.cluster.view.topic(SHARD_TOPIC);
     const counts = topic === undefined ? [] : shardCounts(topic);
     // Update the quotas, since the replicas or the memory alarm may have changed.
     for (const shard of this.all) if (shard.lastSession?.receivers.size) shard.sendQuota();
-    this.#followLevel();
     if (counts.length <= this.#counts.length) return;
     this.#counts = counts;
     while (this.all.length < counts.at(-1)!) {

@@ -173,7 +173,7 @@ export interface QueueOwner {
   /**
    * Takes an exclusive queue, with its messages, from an earlier connection of the same client. Its `owner` field stays as it is.
    * @param connection as in `RemoteClient`
-   * @returns false if the queue is gone, or not all nodes are upgraded
+   * @returns false if the queue is gone
    * @throws VarveError QUEUE_IN_USE if a later connection has adopted it
    * @internal
    */
