@@ -4,7 +4,6 @@
  * lost-connections.ts.
  */
 import { whenSocketsRead } from '../concurrency/change-origin.js';
-import { supports } from '../conventions/features.js';
 import type { Channel, Node } from '../main.js';
 import { type Lifetime, Signal } from './contract/waiting.js';
 import type { Owner } from './owner.js';
@@ -58,7 +57,7 @@ export class Departures {
 
   async #ask(id: number): Promise<void> {
     const { cluster } = this.#node;
-    if (this.#awaited.has(id) || !supports(cluster.view.featureLevel, 'connection-fences')) return;
+    if (this.#awaited.has(id)) return;
     this.#awaited.add(id);
     while (!this.#lifetime.isClosed && cluster.view.nodes.some((each) => each.id === id)) {
       try {

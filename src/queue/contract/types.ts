@@ -453,7 +453,7 @@ export interface Topology {
   ): Promise<'removed' | 'missing' | 'in-use'>;
   /**
    * Makes the topology refuse further changes from the queue's earlier client connections. Resolves when this node's copy includes the
-   * changes that they have already made. It does nothing until all nodes are upgraded.
+   * changes that they have already made.
    * @throws VarveError SESSION_EXPIRED if a later connection has already called `fence` for the queue
    * @internal
    */

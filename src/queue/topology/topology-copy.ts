@@ -12,7 +12,6 @@ import {
   VarveError,
 } from '../../main.js';
 import { NO_CLIENT, type Origin } from '../../concurrency/change-origin.js';
-import { supports } from '../../conventions/features.js';
 import { check, FUNCTION } from '../../errors/arguments.js';
 import { checkEntry } from '../contract/arguments.js';
 import { OrderedCommands } from '../contract/ordered-commands.js';
@@ -40,7 +39,6 @@ export class TopologyCopy implements Topology {
   leaseCount = 0;
   /** Called just before `isCurrent` becomes true. */
   onLeaseRegained: () => void = () => {};
-  readonly #hasFences: () => boolean;
   readonly #channel: Channel<TopologyRequest, TopologyPage>;
   readonly #leases: TopologyLeases;
   readonly #lifetime: Lifetime;
@@ -68,7 +66,6 @@ export class TopologyCopy implements Topology {
   ) {
     this.#whenUsable = whenUsable;
     this.handle = handle;
-    this.#hasFences = () => supports(node.cluster.view.featureLevel, 'connection-fences');
     this.#lifetime = lifetime;
     this.#onError = onError;
     this.#memory = node.memory;
@@ -151,7 +148,6 @@ export class TopologyCopy implements Topology {
    * would take until its lease ends.
    */
   async fence(fence: Fence): Promise<void> {
-    if (!this.#hasFences()) return;
     const { version } = await this.#submit(['fence', fence], NO_CLIENT);
     await this.#lifetime.retry('the queue topology', () => this.#catchUp(version));
   }
@@ -205,7 +201,7 @@ export class TopologyCopy implements Topology {
 
   async #change(change: TopologyCommand, guard: RequestGuard): Promise<TopologyAnswer['result']> {
     const { origin, fence, ifId } = { origin: NO_CLIENT, fence: undefined, ifId: undefined, ...guard };
-    const isGuarded = (fence !== undefined || ifId !== undefined) && this.#hasFences();
+    const isGuarded = fence !== undefined || ifId !== undefined;
     const command: TopologyCommand = isGuarded ? ['guarded', change, fence, ifId] : change;
     const { version, result } = await this.#submit(command, origin);
     await this.complete(version);
