@@ -7,7 +7,6 @@
  */
 import { WorkerLeases } from './worker-leases.js';
 import { NO_CLIENT, type Origin } from '../concurrency/change-origin.js';
-import { type Feature, supports } from '../conventions/features.js';
 import { type MachineHandle, type Node, type TopicView, VarveError } from '../main.js';
 import { invalid } from '../errors/arguments.js';
 import { idOf } from './contract/arguments.js';
@@ -35,8 +34,6 @@ export class Shard {
   readonly absent: AbsentSessions;
   readonly leases: WorkerLeases;
   lastSession: ShardSession | undefined;
-  /** Whether every node supports a feature. */
-  readonly supports: (feature: Feature) => boolean;
   /** Tells the shard how much this node's consumers may hold, unless the shard already knows. */
   readonly sendQuota: () => void;
   readonly #lifetime: Lifetime;
@@ -56,7 +53,6 @@ export class Shard {
     this.reader = new ShardReader(node, index, lifetime);
     this.absent = new AbsentSessions(node, index, departures, lifetime);
     this.leases = new WorkerLeases(this.handle, lifetime);
-    this.supports = (feature) => supports(node.cluster.view.featureLevel, feature);
     this.#lifetime = lifetime;
     this.#onError = onError;
   }
@@ -70,7 +66,6 @@ export class Shard {
         this.reader,
         this.#lifetime,
         this.#onError,
-        this.supports,
         this.sendQuota,
         () => this.session,
       );

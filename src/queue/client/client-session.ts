@@ -84,11 +84,6 @@ export class ClientSession implements DeliveryHost {
     return consumer;
   }
 
-  /** A client's nodes have every feature that deliveries ask for. */
-  supports(): boolean {
-    return true;
-  }
-
   async submit(command: CommandOf<'reject'> | CommandOf<'extend'>, body?: Buffer): Promise<boolean> {
     const answer =
       command[0] === 'reject'

@@ -234,7 +234,7 @@ export interface ExtendableDelivery extends Delivery {
   /**
    * Moves the deadline to at least `ms` from now; by default, the queue's `ackTimeoutMs`.
    * @returns false if the message is no longer held, so that another consumer may have it
-   * @throws VarveError INVALID_ARGUMENT; UNSUPPORTED_VERSION below feature level 10
+   * @throws VarveError INVALID_ARGUMENT
    */
   extend(ms?: number): Promise<boolean>;
 }
