@@ -9,7 +9,7 @@ import type { NodeLink } from '../../client/node-link.js';
 import type { ClientOptions } from '../../client/options.js';
 import { resolveClientOptions } from '../../client/resolved-options.js';
 import { crcOf, responseOf } from '../../cluster/machine/call-replies.js';
-import { FEATURES, supports } from '../../conventions/features.js';
+import { supports } from '../../conventions/features.js';
 import { pack } from '../../machine/values.js';
 import { retry, VarveError } from '../../main.js';
 import { FrameType } from '../../rpc/protocol.js';
@@ -149,13 +149,6 @@ export class QueueLink {
   async #send(link: NodeLink, bytes: Buffer, attemptMs: number): Promise<unknown> {
     if (!link.isOpen && !(await link.opensWithin(attemptMs)))
       throw new VarveError('CONNECTION_LOST', `${link.address} has not answered yet`);
-    if (!supports(link.featureLevel, 'queue-clients')) {
-      const needs = `queue clients need feature level ${FEATURES['queue-clients']}`;
-      throw new VarveError(
-        'UNSUPPORTED_VERSION',
-        `${needs}, and ${link.address} is at ${link.featureLevel}: finish the upgrade of all nodes`,
-      );
-    }
     const { connection } = link;
     const { bytesIn } = connection ?? {};
     const upload = { link };

@@ -63,7 +63,6 @@ export interface NewMessage extends Omit<Message, 'body'> {
 export interface JobPublishOptions extends PublishOptions {
   /**
    * Called before `publish` resolves to true, if a queue has dropped the message because its `id` was stored within `deduplicationMs`.
-   * Needs feature level 12.
    */
   readonly onDuplicate?: (() => void) | undefined;
 }
@@ -153,7 +152,7 @@ export interface FolderQueueOptions extends QueueEventOptions {
   readonly directory: string;
 }
 
-/** Opens the queues of a cluster. It needs feature level 12. */
+/** Opens the queues of a cluster. */
 export interface ClientQueueOptions extends QueueEventOptions, Omit<ClientOptions, 'node'> {
   /** Bootstrap servers, as "host:port". */
   readonly brokers: readonly string[];

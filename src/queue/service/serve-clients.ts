@@ -4,7 +4,6 @@
  */
 import { unknownQueue } from '../contract/refusals.js';
 import { isNotServed } from '../../errors/channel-errors.js';
-import { FEATURES, supports } from '../../conventions/features.js';
 import { invalid } from '../../errors/arguments.js';
 import { type Node, VarveError } from '../../main.js';
 import { pinQueue } from '../administration.js';
@@ -83,7 +82,6 @@ class ClientService {
     const node = this.#node;
     const [name, ...given] = Array.isArray(request) ? request : [];
     this.#requireServing();
-    if (!supports(node.cluster.view.featureLevel, 'queue-clients')) await this.#requireLevel();
     if (name === 'route') return [node.options.nodeId, this.engine?.shards.all[given[0]]?.handle.leader ?? 0];
     if (name === 'start') {
       if (!caller.access.allows('admin')) throw new VarveError('NOT_AUTHORIZED', 'admin on the cluster is denied');
@@ -138,19 +136,6 @@ class ClientService {
       const needs = 'which needs a majority of its nodes, and all of them at its first start';
       throw new VarveError('NOT_LEADER', `node ${options.nodeId} has not caught up with the cluster, ${needs}`);
     }
-  }
-
-  /** In a new cluster, the level begins a moment after the last node has announced it. The client retries until then. */
-  async #requireLevel(): Promise<void> {
-    const { cluster } = this.#node;
-    await cluster.sync({ timeoutMs: WAIT_MS });
-    if (supports(cluster.view.featureLevel, 'queue-clients')) return;
-    const needs = `queue clients need feature level ${FEATURES['queue-clients']}, and the cluster is at ${cluster.view.featureLevel}`;
-    const awaited = cluster.nodesAwaitedFor('queue-clients');
-    if (awaited === undefined) throw new VarveError('UNSUPPORTED_VERSION', `${needs}: finish the upgrade of all nodes`);
-    const [missing] = awaited;
-    const why = missing === undefined ? 'it is about to rise' : `node ${missing} has not been heard from: start it`;
-    throw new VarveError('NOT_LEADER', `${needs}; ${why}`);
   }
 
   /** Opens the engine for a request. @param requireCreator throws unless the request may create the cluster's first shards */
