@@ -73,27 +73,26 @@ const SETTINGS: Rules<QueueSettings> = {
 
 /**
  * A new queue setting does not compile until it is listed here, with the feature of the shard version that knows it: see CONTRIBUTING.md.
- * `dropsByPriority` needs none, since older shards always drop by priority.
  */
 const SETTING_FEATURES: Readonly<Record<keyof QueueSettings, Feature>> = {
-  ttlMs: 'state-machines',
-  maxPriority: 'state-machines',
-  maxLength: 'state-machines',
-  maxBytes: 'state-machines',
-  overflow: 'state-machines',
-  dropsByPriority: 'state-machines',
-  ackTimeoutMs: 'state-machines',
-  backoffMs: 'state-machines',
-  maxDeliveries: 'state-machines',
-  deadLetter: 'state-machines',
-  singleActiveConsumer: 'state-machines',
-  stickyGroups: 'state-machines',
-  tickets: 'state-machines',
-  deduplicationMs: 'state-machines',
-  autoDelete: 'state-machines',
-  expiresMs: 'state-machines',
-  revision: 'queue-revisions',
-  metadata: 'state-machines',
+  ttlMs: 'base',
+  maxPriority: 'base',
+  maxLength: 'base',
+  maxBytes: 'base',
+  overflow: 'base',
+  dropsByPriority: 'base',
+  ackTimeoutMs: 'base',
+  backoffMs: 'base',
+  maxDeliveries: 'base',
+  deadLetter: 'base',
+  singleActiveConsumer: 'base',
+  stickyGroups: 'base',
+  tickets: 'base',
+  deduplicationMs: 'base',
+  autoDelete: 'base',
+  expiresMs: 'base',
+  revision: 'base',
+  metadata: 'base',
 };
 
 const MESSAGE: Rules<Message> = {
@@ -163,7 +162,7 @@ export function checkDeclaration(name: string, settings: QueueSettings): void {
 export function requireFeatures(settings: QueueSettings, featureLevel: number): void {
   for (const [name, value] of Object.entries(settings)) {
     const feature = SETTING_FEATURES[name as keyof QueueSettings];
-    if (value === undefined || feature === 'state-machines' || supports(featureLevel, feature)) continue;
+    if (value === undefined || feature === 'base' || supports(featureLevel, feature)) continue;
     const message = `the queue setting ${name} needs feature level ${FEATURES[feature]}: finish the upgrade of all nodes`;
     throw new VarveError('UNSUPPORTED_VERSION', message);
   }

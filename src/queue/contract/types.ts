@@ -109,7 +109,7 @@ export interface QueueSettings {
   readonly expiresMs?: number | undefined;
   /**
    * A declaration with a higher revision than the queue's (default 0) replaces its `maxDeliveries`, `backoffMs`, `ackTimeoutMs` and
-   * `deadLetter`, and removes those that it leaves out. Running jobs keep their deadlines. Needs feature level 12.
+   * `deadLetter`, and removes those that it leaves out. Running jobs keep their deadlines.
    */
   readonly revision?: number | undefined;
   /** The broker's own plain data, such as the arguments of the declaration. The engine does not interpret it. */
