@@ -56,8 +56,8 @@ export type NewMessage = Pick<Message, 'body' | 'contentType' | 'id' | 'priority
   readonly headers?: Message['properties'];
 };
 
-/** A queue's statistics and usage. The usage is missing while a node of an earlier release leads the shard. */
-export interface QueueSummary extends QueueStats, Partial<Omit<QueueUsage, 'revision'>> {
+/** A queue's statistics and usage. */
+export interface QueueSummary extends QueueStats, Omit<QueueUsage, 'revision'> {
   readonly name: string;
   readonly shard: number;
   readonly isExclusive: boolean;
@@ -66,8 +66,7 @@ export interface QueueSummary extends QueueStats, Partial<Omit<QueueUsage, 'revi
 }
 
 export interface DescribedQueue extends QueueSummary, Pick<Queue, 'settings'> {
-  /** Missing if a node of an earlier release has answered. */
-  readonly id?: number;
+  readonly id: number;
 }
 
 export interface PeekedMessage extends QueuedMessage {
@@ -90,7 +89,7 @@ export interface AdminRequests {
   redrive(name: string, to: string | null, limit: number, id?: number): Promise<number>;
 }
 
-type Stats = QueueStats & Partial<QueueUsage>;
+type Stats = QueueStats & QueueUsage;
 type Denials = Pick<ClientAccess, 'isDenied' | 'denied' | 'changed'> & { readonly origin: Origin };
 
 const NO_DENIALS: Denials = { isDenied: () => false, denied: () => {}, changed: () => {}, origin: NO_CLIENT };
@@ -154,7 +153,7 @@ class Administration implements AdminRequests, Requester {
         .filter(({ name }) => !this.access.isDenied('any', { type: 'queue', name }));
       const stats = new Map<number, Stats | undefined>();
       for (const [{ handle }, ids] of shards.group(page)) {
-        const answers = (await handle.ask(['stats', ids, true])) as (QueueStats | undefined)[];
+        const answers = (await handle.ask(['stats', ids, true])) as (Stats | undefined)[];
         for (const [i, id] of ids.entries()) stats.set(id, answers[i]);
       }
       const existing = page.filter(({ id }) => stats.get(id));

@@ -33,7 +33,7 @@ export function queueReadiness(node: Node, engine: Engine, lifetime: Lifetime): 
     unansweredSince.delete(name);
   }
 
-  /** Lists the engine's topics that were deleted, which a node of an earlier release still permits. */
+  /** Lists the engine's topics that were deleted. */
   function gone(): string[] {
     return topics.filter(({ topicId }) => view.topicById(topicId) === undefined).map(({ name }) => name);
   }

@@ -3,7 +3,7 @@
  * only once; other nodes ask the leader.
  *
  * In a large cluster most nodes have no replica of a shard, and all of them poll its leader. Such a poll is *patient*: deliveries to
- * other sessions do not end it, and its answer includes the bodies. A leader of an earlier release ignores that wish.
+ * other sessions do not end it, and its answer includes the bodies.
  */
 import { type Channel, type MachineHandle, type Node, type RunningMachine, VarveError } from '../main.js';
 import type { FeedPosition, MessageRow, ScanPosition } from './shard/shard-commands.js';

@@ -43,9 +43,8 @@ export type ShardQuestion =
   | readonly ['peek', queue: number, count: number]
   | readonly ['find', queue: number, ticket: number]
   | readonly ['browse', queue: number, withHeld: boolean, from: BrowsePosition | undefined]
-  // An older leader mistakes the argument of the queries below for a queue id, and answers UNKNOWN_QUEUE.
   | readonly ['holders', { readonly session: number }]
-  // Only a leader of 0.7.0 or earlier reads `now`.
+  // A leader ignores `now`, which nodes of 0.8.0 still send.
   | readonly ['rehearse', { readonly command: ShardCommand; readonly now: number }]
   | readonly ['inspect', Inspection];
 

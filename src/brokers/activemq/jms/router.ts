@@ -184,8 +184,7 @@ export class Router {
       if (queue === undefined) throw new JmsError('InvalidDestination', `${uriOf(destination)} has been deleted`);
       if (requester !== undefined && destination.type === 'queue') authorizeNamed(requester, [queue]);
       const principal = requester?.access.principal;
-      const stored =
-        destination.type === 'topic' ? { ...message, sender: principal } : message;
+      const stored = destination.type === 'topic' ? { ...message, sender: principal } : message;
       return { queues: [queue], message: toStored(stored, this.now(), delayMs, origin), steps };
     }
     const queues: Queue[] = [];
