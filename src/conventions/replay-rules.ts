@@ -25,3 +25,11 @@ export function replayRules<Rule extends string>(since: Readonly<Record<Rule, nu
     follows: (level, rule) => (level as unknown as number) >= since[rule],
   };
 }
+
+/**
+ * The latest version of a machine that every node of a feature level can apply.
+ * @param levels the feature level that each version needs, from version 1 on
+ */
+export function latestVersion(levels: readonly number[], featureLevel: number): number {
+  return levels.findLastIndex((level) => level <= featureLevel) + 1;
+}

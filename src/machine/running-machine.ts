@@ -24,6 +24,7 @@ import { STEP_BYTES, scanStep, warmStep } from './committed-records.js';
 import type { Digest } from './digest.js';
 import { LeaderClock } from './leader-clock.js';
 import { type LogTime, logTime, type MachineClock, msBetween } from '../conventions/log-time.js';
+import { FEATURE_LEVEL } from '../conventions/features.js';
 import type { CommittedLog, MachineLog } from './machine-log.js';
 import {
   encodeRecord,
@@ -59,6 +60,8 @@ export interface MachineHost {
   /** These two reject if the state or code of another replica speaks against the step. */
   beforeSnapshot(isForced: boolean): Promise<void>;
   beforeUpgrade(version: number): Promise<void>;
+  /** The feature level that all nodes support. */
+  featureLevel(): number;
   /** A promise that rejects if some replica may be too old for the command. */
   refuse(command: unknown): Promise<never> | undefined;
   /** Whether this node has lost contact with a session's process. */
@@ -112,6 +115,8 @@ export class RunningMachine<Machine extends AnyStateMachine> {
   /** The term in which this replica leads with a complete state; otherwise −1. */
   #reign = -1;
   #hasLed = false;
+  /** Whether a command other than upkeep was submitted here. Until then, this replica raises no version. */
+  #isWrittenTo = false;
   /** The callers that wait for a condition on the applied offset or the leadership. */
   readonly #waiting = new Map<Waiter, () => boolean>();
 
@@ -123,7 +128,12 @@ export class RunningMachine<Machine extends AnyStateMachine> {
     this.#environment = environment;
     const clock = new LeaderClock(environment, () => this.#state.time);
     this.#clock = clock;
-    this.#submissions = new Submissions(log, clock, () => this.#whenStampable());
+    this.#submissions = new Submissions(
+      log,
+      clock,
+      () => this.#whenStampable(),
+      () => this.#dueVersion(),
+    );
     this.#batcher = new Batcher(log, environment, (batch) => {
       if (this.#end === undefined) this.#submissions.add(batch);
       else rejectAll(batch, this.#end);
@@ -232,12 +242,22 @@ export class RunningMachine<Machine extends AnyStateMachine> {
     if (this.#end !== undefined) return Promise.reject(this.#end);
     const refusal = this.host?.refuse(command);
     if (refusal !== undefined) return refusal;
+    this.#isWrittenTo = true;
     return this.#batcher.addCommand(command, body, options?.signal) as Promise<AnswerOf<Machine>>;
+  }
+
+  /**
+   * Like `submit`, for a command of the leader's own that means the same under every version. Opening or reading may cause one, so it
+   * does not raise the version. @internal
+   */
+  submitUpkeep(command: CommandOf<Machine>, body?: Uint8Array): Promise<unknown> {
+    return this.#end === undefined ? this.#batcher.addCommand(command, body) : Promise.reject(this.#end);
   }
 
   /** Like `submit`, for an administrative change. Every replica must support 'change-identities'. @internal */
   submitChange(command: CommandOf<Machine>, changeId: ChangeId | undefined): Promise<AnswerOf<Machine>> {
     if (this.#end !== undefined) return Promise.reject(this.#end);
+    this.#isWrittenTo = true;
     return this.#batcher.addCommand(command, undefined, undefined, changeId) as Promise<AnswerOf<Machine>>;
   }
 
@@ -245,6 +265,7 @@ export class RunningMachine<Machine extends AnyStateMachine> {
   request(bytes: Buffer, tag: RequestTag, mayCut = true): Promise<RequestOutcome> {
     return new Promise<unknown>((resolve, reject) => {
       this.#checkRunning();
+      this.#isWrittenTo = true;
       // Flush first to keep the order: the pending batch may hold the record that ends this request's session.
       this.#batcher.flush();
       stampRequest(bytes, tag, mayCut);
@@ -414,6 +435,14 @@ export class RunningMachine<Machine extends AnyStateMachine> {
       this.#stop(new VarveError('MACHINE_FAILED', message, { cause }));
     else this.host.onMistake('an effect', cause);
   };
+
+  /** The version that a built-in machine must be raised to before its next entry, if any: see `MachineRules.versionAt`. */
+  #dueVersion(): number | undefined {
+    const { machine, version } = this;
+    if (!this.#isWrittenTo || version === machine.version) return undefined;
+    const allowed = machine.versionAt?.(this.host?.featureLevel() ?? FEATURE_LEVEL);
+    return allowed !== undefined && allowed > version ? allowed : undefined;
+  }
 
   #append(value: Buffer): Promise<unknown> {
     return this.#end === undefined ? this.#batcher.addRecord(value) : Promise.reject(this.#end);

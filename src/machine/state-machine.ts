@@ -49,6 +49,11 @@ export interface MachineRules<Command = unknown, Answer = unknown> {
    */
   readonly version?: number;
   /**
+   * The latest version that all nodes of a cluster at this feature level implement. The leader raises the version to it before it appends
+   * a command, so nobody calls `upgrade`. Only the built-in machines have it, since only their code follows the feature level. @internal
+   */
+  versionAt?(featureLevel: number): number;
+  /**
    * If true, `Entry.body` and the results of `RunningMachine.readBodies` are views of the log instead of copies. Writing to a view kills
    * the process. Default false.
    */

@@ -5,11 +5,13 @@
  * OUTCOME_UNKNOWN.
  */
 import { VarveError } from '../errors/errors.js';
+import { BatchBuilder } from '../record/batch-builder.js';
 import { withNewCrc } from '../record/batch-header.js';
 import { BASE_TIMESTAMP_AT, MAX_TIMESTAMP_AT, recordCountAt, writeInt64 } from '../record/record-batch.js';
 import { type CommandBatch, rejectAll, type Waiter } from './batcher.js';
 import type { LeaderClock } from './leader-clock.js';
 import type { MachineLog } from './machine-log.js';
+import { encodeVersion } from './machine-record.js';
 
 interface Appended {
   readonly waiters: readonly Waiter[];
@@ -21,13 +23,23 @@ export class Submissions {
   readonly #log: MachineLog;
   readonly #clock: LeaderClock;
   readonly #whenStampable: () => Promise<void> | undefined;
+  readonly #dueVersion: () => number | undefined;
   /** Batches that wait for the log to become writable. */
   readonly #queue: CommandBatch[] = [];
   /** Appended batches that await their answers, oldest first. */
   #appended: Appended[] = [];
 
-  /** @param whenStampable returns a promise while the clock must not be stamped on an entry yet */
-  constructor(log: MachineLog, clock: LeaderClock, whenStampable: () => Promise<void> | undefined) {
+  /**
+   * @param whenStampable returns a promise while the clock must not be stamped on an entry yet
+   * @param dueVersion returns the version that the next batch must be applied under, unless that is in effect
+   */
+  constructor(
+    log: MachineLog,
+    clock: LeaderClock,
+    whenStampable: () => Promise<void> | undefined,
+    dueVersion: () => number | undefined,
+  ) {
+    this.#dueVersion = dueVersion;
     this.#whenStampable = whenStampable;
     this.#log = log;
     this.#clock = clock;
@@ -85,10 +97,12 @@ export class Submissions {
 
   #append({ bytes, waiters }: CommandBatch): void {
     const now = this.#clock.stamp();
-    writeInt64(bytes, BASE_TIMESTAMP_AT, now);
-    writeInt64(bytes, MAX_TIMESTAMP_AT, now);
     try {
-      const baseOffset = this.#log.append(withNewCrc(bytes), (error) => {
+      // Both batches are appended in one step and one term, so no replica can have the second without the first. Until the version is
+      // applied, each further batch gets such a record too, which changes nothing.
+      const version = this.#dueVersion();
+      if (version !== undefined) this.#log.append(stamped(versionBatch(version), now), () => {});
+      const baseOffset = this.#log.append(stamped(bytes, now), (error) => {
         this.#appended = this.#appended.filter((appended) => appended.waiters !== waiters);
         rejectAll({ waiters }, error);
       });
@@ -97,4 +111,16 @@ export class Submissions {
       rejectAll({ waiters }, error as VarveError);
     }
   }
+}
+
+function stamped(batch: Buffer, time: number): Buffer {
+  writeInt64(batch, BASE_TIMESTAMP_AT, time);
+  writeInt64(batch, MAX_TIMESTAMP_AT, time);
+  return withNewCrc(batch);
+}
+
+function versionBatch(version: number): Buffer {
+  const builder = new BatchBuilder();
+  builder.append(0, null, encodeVersion(version));
+  return builder.finishInPlace();
 }

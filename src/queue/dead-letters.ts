@@ -300,8 +300,6 @@ export class LetterMover {
     if (unroutable.length > 0 && running.machine.state.queues.has(queue.id)) {
       const what = `dead letters of queue ${JSON.stringify(queue.name)} are waiting for a target`;
       const error = new VarveError('UNKNOWN_QUEUE', `${what}: declare or bind it, make room in it, or purge the queue`);
-      // Before shard version 2, unroutable dead letters can wait only in the outbox.
-      if (running.version < 2) throw error;
       await session.submit<'defer'>(['defer', queue.id, last, unroutable.map(({ tag }) => tag[1])]);
       const history = this.#historyOf(queue);
       const now = this.#options.lifetime.environment.monotonic();

@@ -2,13 +2,12 @@
  * The background duties of a shard's leader. Each duty reads committed state and is idempotent, so a deposed leader may
  * safely still be running it when the next one begins.
  */
-import { supports } from '../conventions/features.js';
 import { Pacer, type RunningMachine } from '../main.js';
 import type { Adjustments } from './adjustments.js';
 import { firstBySize } from './contract/arguments.js';
 import { LetterMover, type MoverOptions } from './dead-letters.js';
 import { LogReclaimer } from './log-reclaimer.js';
-import { type Notice, SHARD_VERSION } from './shard/shard-commands.js';
+import type { Notice } from './shard/shard-commands.js';
 import type { ShardMachine } from './shard/shard-machine.js';
 import type { ShardState, Transaction } from './shard/shard-state.js';
 import type { Shard } from './shards.js';
@@ -52,10 +51,6 @@ export class ShardDuties {
     const waiting = new WaitingLetters(this.#shard, mover, this.#options.topology, this.#options.lifetime);
     const reclaimer = new LogReclaimer(this.#shard, this.#options);
     void this.#repeat(
-      () => (this.#isOutdated ? [this.#knownVersion] : []),
-      ([version], running) => running.upgrade(version),
-    );
-    void this.#repeat(
       ({ state }) => (state.workers.size > 0 ? [state] : []),
       (_, running) => this.#shard.leases.enforce(running),
     );
@@ -69,7 +64,7 @@ export class ShardDuties {
     );
     void this.#repeat(
       ({ state }) => firstBySize(state.notices, this.#sentCount(state), NOTICE_BYTES),
-      (notices, running) => this.#sendNotices(notices, running),
+      (notices) => this.#sendNotices(notices),
       (machine) => machine.hasNotices,
     );
     void this.#repeat(
@@ -124,21 +119,8 @@ export class ShardDuties {
     }
   }
 
-  /** The latest version of the shard's rules that every node knows. */
-  get #knownVersion(): number {
-    const { featureLevel } = this.#options.node.cluster.view;
-    if (supports(featureLevel, 'shard-version-6')) return 6;
-    if (supports(featureLevel, 'shard-version-5')) return 5;
-    if (supports(featureLevel, 'shard-version-4')) return 4;
-    return supports(featureLevel, 'shard-version-3') ? 3 : supports(featureLevel, 'shard-version-2') ? 2 : 1;
-  }
-
-  get #isOutdated(): boolean {
-    return (this.#shard.handle.local?.version ?? SHARD_VERSION) < this.#knownVersion;
-  }
-
   get #isTimeToForget(): boolean {
-    return Math.abs(this.#options.node.environment.now() - this.#forgotAt) >= FORGET.everyMs && this.#knownVersion >= 3;
+    return Math.abs(this.#options.node.environment.now() - this.#forgotAt) >= FORGET.everyMs;
   }
 
   /** Drops expired producer sequences. A queue does so itself only when a new producer publishes, which the memory alarm prevents. */
@@ -155,11 +137,8 @@ export class ShardDuties {
     } while (stale.length > 0);
   }
 
-  async #sendNotices(notices: Notice[], running: Running): Promise<void> {
-    // Upgrade first, so that the first queue of a new cluster has the latest rules from its first message on.
-    if (this.#isOutdated) await running.upgrade(this.#knownVersion);
-    for (const [, queue] of this.#knownVersion >= 4 ? notices : [])
-      if (typeof queue === 'number') await this.#options.topology.removeEntriesOf(queue);
+  async #sendNotices(notices: Notice[]): Promise<void> {
+    for (const [, queue] of notices) if (typeof queue === 'number') await this.#options.topology.removeEntriesOf(queue);
     await this.#options.topology.handle.submit(['notices', this.#shard.index, notices]);
     for (const notice of notices) this.#sentAt.set(notice, this.#options.node.environment.monotonic());
   }

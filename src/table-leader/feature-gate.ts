@@ -51,7 +51,7 @@ export class FeatureGate {
   async submit(command: Exclude<TableCommand, { 0: 'calls' }>, body?: Buffer): Promise<void> {
     const feature = COMMAND_FEATURES[command[0]];
     if (!this.has(feature) && !(await this.enable(feature))) throw needsLevel(this.#host.name, feature);
-    await this.#running.submit(command, body);
+    await this.#running.submitUpkeep(command, body);
   }
 
   /**

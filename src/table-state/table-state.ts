@@ -14,6 +14,7 @@
  */
 
 import type { LogTime } from '../conventions/log-time.js';
+import { latestVersion } from '../conventions/replay-rules.js';
 import { crc32c } from '../disk/addon.js';
 import { invariant } from '../errors/errors.js';
 import { SlicedMachine } from '../machine/sliced-machine.js';
@@ -49,7 +50,7 @@ import {
   type TrimCall,
 } from './table-calls.js';
 import { readPage, TOUCH_WORK, WORK, workOf } from './table-reads.js';
-import { follows, replayLevel } from './table-rules.js';
+import { follows, replayLevel, VERSION_LEVELS } from './table-rules.js';
 import { COMMAND_BYTES, type SpaceSnapshot, ValueSpace } from './value-space.js';
 
 /** The leader's settings, which commands carry because they may differ between nodes. */
@@ -108,7 +109,7 @@ const ANSWER_BYTES = 32;
 const CONDITION_FAILED: Outcome = [0, false, []];
 
 export class TableState extends SlicedMachine implements PartedStateMachine<TableCommand, Outcome[] | null, Part> {
-  readonly version = PURGE_VERSION;
+  readonly version = VERSION_LEVELS.length;
   readonly zeroCopy = true;
   /** Rises by one with each write whose conditions hold, each `clear` that deletes a key, and each round of expiry. */
   revision = 0;
@@ -152,6 +153,10 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
   /** Whether a key's time is over, although no entry has deleted it yet. */
   hasExpiredKey(now: LogTime): boolean {
     return (this.index.nextExpiry?.at ?? Infinity) <= now;
+  }
+
+  versionAt(featureLevel: number): number {
+    return latestVersion(VERSION_LEVELS, featureLevel);
   }
 
   apply(command: TableCommand, entry: Entry): Outcome[] | null {

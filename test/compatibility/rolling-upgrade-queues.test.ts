@@ -4,7 +4,6 @@ import amqp from 'amqplib';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { freePorts } from '../../harness/free-ports.js';
 import { FEATURE_LEVEL } from '../../src/conventions/features.js';
-import { SHARD_VERSION } from '../../src/queue/shard/shard-commands.js';
 import { SHARD_TOPIC } from '../../src/queue/shard-reader.js';
 import { OpenWireClient, textOf, topic } from '../brokers/activemq/openwire-client.js';
 import { RawMqtt } from '../clients/mqtt/raw-mqtt.mjs';
@@ -136,9 +135,10 @@ test('queues and sessions work through a rolling upgrade', { ...onRequest('UPGRA
   await restart(3, ROOT);
   await exercise(3, 3);
   await vi.waitUntil(() => nodes[1].node.cluster.view.featureLevel === FEATURE_LEVEL, 60_000);
-  await vi.waitUntil(() => nodes[1].node.machine(SHARD_TOPIC, 0).local.version === SHARD_VERSION, 60_000);
   await restart(3, ROOT);
   await exercise(2, 1);
+  const { local } = nodes[1].node.machine(SHARD_TOPIC, 0);
+  await vi.waitUntil(() => local.version === local.machine.version, 60_000);
 });
 
 test("the release's workers keep running through a rolling upgrade, after which clients join them", {

@@ -241,7 +241,8 @@ export class HostedMachines {
     const unguard = isBounded ? undefined : this.#options.node.memory.guardHeap(name);
     void running.stopped.then((reason) => {
       const { code } = reason;
-      if (code === 'MACHINE_FAILED' || code === 'UNSUPPORTED_VERSION' || code === 'CORRUPT_LOG') this.#failures.set(replica, reason);
+      if (code === 'MACHINE_FAILED' || code === 'UNSUPPORTED_VERSION' || code === 'CORRUPT_LOG')
+        this.#failures.set(replica, reason);
       untrack?.();
       unguard?.();
       this.#hosted.delete(replica);
@@ -272,6 +273,7 @@ export class HostedMachines {
     running.host = {
       beforeSnapshot: (isForced) => comparison.beforeSnapshot(isForced),
       beforeUpgrade: (version) => comparison.beforeUpgrade(version),
+      featureLevel: () => this.#options.plane.controller.commonLevel,
       refuse: (command) => refuseEarly(topic, command, this.#options.plane.controller.machine.version),
       isAbsent: (session) => !this.#isConnected(session) || this.#channel.silentMs(session.node) > options.electionMs,
       onMistake: (callback, cause) => {

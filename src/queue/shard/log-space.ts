@@ -8,7 +8,6 @@
 import { lowestOf, messagesOf } from './block-memory.js';
 import { hasDetail, lowestOffset, type MessageRef } from './message-ref.js';
 import { CHUNK_BYTES } from './shard-commands.js';
-import { follows } from './shard-rules.js';
 import type { ShardState } from './shard-state.js';
 
 /** The estimated size of a command without its body. */
@@ -72,7 +71,7 @@ export class LogSpace {
   toCopy(state: ShardState): CopyRound {
     const live = liveBytes(state);
     if (this.spanOf(state) - live <= Math.max(live, this.#reclaimBytes)) return { offsets: [] };
-    return oldestPieces(state, COPY.bytes, follows(state.level, 'drops-limited'));
+    return oldestPieces(state, COPY.bytes, true);
   }
 
   /** A lower bound of the bytes from the oldest message to the end of the log. */

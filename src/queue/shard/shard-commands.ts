@@ -1,6 +1,6 @@
 /**
  * The commands of a shard's log, and the constants that their meaning depends on. They are stored, so they can only be
- * extended: a new command or rule needs a new version of the state machine. All commands but `worker` are submitted
+ * extended: a new command or rule needs a new version (shard-rules.ts). All commands but `worker` are submitted
  * through a session.
  */
 import type { Revision } from '../contract/revisions.js';
@@ -10,8 +10,6 @@ import type { Queue, QueueAdjustment, QueueSettings, RemoteClient } from '../con
 import type { WallTime } from '../../conventions/log-time.js';
 import type { StoredStats } from './stored-stats.js';
 
-/** shard-rules.ts says how the versions differ. */
-export const SHARD_VERSION = 6;
 /** The most shards. A queue's id modulo this value is the index of its shard. */
 export const MAX_SHARDS = 256;
 /** An encoded message is cut into pieces of this size. All but the last are `chunk` commands. */

@@ -6,15 +6,14 @@ import { firstNeeded, LogSpace, type SpaceSnapshot } from './log-space.js';
 import { type MessageRef, piecesOf } from './message-ref.js';
 import type { QueueState } from './queue-state.js';
 import { unchecked } from './selection.js';
-import {
-  type DeliveryRow,
-  type FeedPosition,
-  type MessageRow,
-  type Place,
-  type ShardErrorCode,
-  type ScanPosition,
-  SHARD_VERSION,
-  type ShardCommand,
+import type {
+  DeliveryRow,
+  FeedPosition,
+  MessageRow,
+  Place,
+  ShardErrorCode,
+  ScanPosition,
+  ShardCommand,
 } from './shard-commands.js';
 import { restorerOf, type StatePart, snapshotOf } from './shard-snapshot.js';
 import { ShardState } from './shard-state.js';
@@ -28,6 +27,8 @@ import {
   STOPPED_CLOCK,
   type WallTime,
 } from '../../conventions/log-time.js';
+import { latestVersion } from '../../conventions/replay-rules.js';
+import { VERSION_LEVELS } from './shard-rules.js';
 
 /** The limits of one page of the delivery feed. */
 const FEED = { messages: 1024, bytes: 8 * 1024 * 1024 };
@@ -108,7 +109,7 @@ export type FeedPage =
   | 'ended';
 
 export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, ShardPart> {
-  readonly version = SHARD_VERSION;
+  readonly version = VERSION_LEVELS.length;
   readonly zeroCopy = true;
   state: ShardState;
   space: LogSpace;
@@ -131,6 +132,10 @@ export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, S
     this.state = new ShardState(index, unpackedBytes);
     this.space = new LogSpace(reclaimBytes);
     this.#reclaimBytes = reclaimBytes;
+  }
+
+  versionAt(featureLevel: number): number {
+    return latestVersion(VERSION_LEVELS, featureLevel);
   }
 
   onMachineClock(clock: MachineClock): void {

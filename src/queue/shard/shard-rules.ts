@@ -6,6 +6,9 @@
  */
 import { type ReplayLevel, replayRules } from '../../conventions/replay-rules.js';
 
+/** The feature level that each version needs, from version 1 on. */
+export const VERSION_LEVELS: readonly number[] = [4, 5, 6, 7, 10, 11];
+
 const RULES = {
   /** `move` heeds `needsQueue`. */
   'moves-need-a-queue': 2,
