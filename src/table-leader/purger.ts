@@ -25,7 +25,6 @@ import { unpackCopy } from '../machine/values.js';
 import { type Environment, sleep, turn } from '../system/environment.js';
 import { itemsOf, type PurgeProgress, type Refusal, type Replies } from '../table-state/table-calls.js';
 import type { Outcome, TableState } from '../table-state/table-state.js';
-import type { FeatureGate } from './feature-gate.js';
 import { sweepLinks, type WriteKeys } from './link-sweep.js';
 import type { Pins } from './pins.js';
 import { type ErasureNodes, type ErasureReply, type ErasureRequest, LOCAL_NODE } from './replica-erasure.js';
@@ -53,7 +52,6 @@ export interface PurgerHost {
 
 export interface PurgerParts {
   readonly running: RunningMachine<TableState>;
-  readonly gate: FeatureGate;
   readonly values: ValueReader;
   readonly reclaimer: ValueReclaimer;
   readonly pins: Pins;
@@ -91,9 +89,9 @@ export class Purger {
 
   /** @throws as `RunningMachine.submit` */
   async respond(given: number): Promise<Replies['purge']> {
-    const { running, gate } = this.#parts;
+    const { running } = this.#parts;
     // The tick gives this call an offset of its own, so that it is not answered with the failure of an earlier run.
-    if (given === 0) await gate.submit(['tick']);
+    if (given === 0) await running.submit(['tick']);
     const next = await running.query(() => running.next);
     // A ticket lies beyond the log's end only if it is not from this table's history.
     const ticket = given === 0 ? next : Math.min(given, next);
@@ -150,7 +148,7 @@ export class Purger {
 
   async #purge(run: Run): Promise<void> {
     const { log } = this.#host;
-    const { running, gate, values, reclaimer, write } = this.#parts;
+    const { running, values, reclaimer, write } = this.#parts;
     const state = this.#state;
     const calledAt = running.clock.now();
     this.#check(run);
@@ -164,7 +162,7 @@ export class Purger {
     const clean = log.end;
 
     await this.#askAll(run, ['roll', clean]);
-    await gate.submit(['forget', 0]);
+    await running.submit(['forget', 0]);
     const start = state.space.newestOffset;
     await this.#until(run, () => state.staged.firstOffset >= start);
     await this.#copy(run, start);
@@ -185,12 +183,12 @@ export class Purger {
 
   /** Drops the history before an offset, and the answers that sessions have kept from before. */
   async #forget(run: Run, before: number): Promise<void> {
-    const { gate, watches } = this.#parts;
+    const { running, watches } = this.#parts;
     if (this.#state.history.firstOffset < before) {
       watches.report();
       await this.#pause(run, GRACE.watchMs);
     }
-    await gate.submit(['forget', before]);
+    await running.submit(['forget', before]);
     await this.#dropAnswers(run);
   }
 

@@ -43,11 +43,9 @@ import {
   type SessionTag,
   SMALL_VALUE_BYTES,
 } from '../table-state/table-calls.js';
-import { needsLevel, REQUEST_FEATURES } from '../table-state/table-features.js';
 import { readPage } from '../table-state/table-reads.js';
 import { encodeLimits, type Outcome, type TableCommand, TableState } from '../table-state/table-state.js';
 import type { Authorize } from './authorize.js';
-import { FeatureGate, type GateHost } from './feature-gate.js';
 import { type PinHost, Pins } from './pins.js';
 import { Purger, type PurgerHost } from './purger.js';
 import { ValueReader } from './value-reader.js';
@@ -55,7 +53,7 @@ import { type ReclaimerHost, ValueReclaimer } from './value-reclaimer.js';
 import { WatchGroups } from './watch-groups.js';
 
 /** Where a table's replica runs: in a node, or on an embedded log. */
-export interface TableHost extends PinHost, ReclaimerHost, GateHost, PurgerHost {
+export interface TableHost extends PinHost, ReclaimerHost, PurgerHost {
   readonly log: Log;
   keepHeadroom(): Promise<DiskRoom>;
   /** Maps the error of a failed read. It turns CORRUPT_LOG into another error if a replica with intact data can take over. */
@@ -103,7 +101,6 @@ export class TableMachine extends TableState {
   #shortening: Promise<void> | undefined;
   #running!: RunningMachine<TableState>;
   #values!: ValueReader;
-  #gate!: FeatureGate;
   #reclaimer!: ValueReclaimer;
   #purger!: Purger;
   /** The lowest log offset that a pinned read needed, as of the leader's last periodic check. */
@@ -120,11 +117,9 @@ export class TableMachine extends TableState {
   attach(running: RunningMachine<TableState>): void {
     this.#running = running;
     this.#values = new ValueReader(running.committed, this.#host);
-    this.#gate = new FeatureGate(running, this.#host);
-    this.#reclaimer = new ValueReclaimer(running, this.#values, this.#gate, this.#host);
+    this.#reclaimer = new ValueReclaimer(running, this.#values, this.#host);
     this.#purger = new Purger(this.#host, {
       running,
-      gate: this.#gate,
       values: this.#values,
       reclaimer: this.#reclaimer,
       pins: this.pins,
@@ -214,8 +209,6 @@ export class TableMachine extends TableState {
    * @throws VarveError OUTCOME_UNKNOWN if it may have taken effect; after any other, it has not
    */
   async respond(request: Request, encode: () => Buffer): Promise<Replies[keyof Replies]> {
-    const feature = REQUEST_FEATURES[request[0]];
-    if (!this.#gate.allows(feature) && !(await this.#gate.enable(feature))) throw needsLevel(this.#host.name, feature);
     switch (request[0]) {
       case 'open': {
         const [, nonce] = request;
@@ -288,7 +281,7 @@ export class TableMachine extends TableState {
     if (outcomes !== undefined) return outcomes;
     // A key has expired but the timer that deletes it has not fired, as after a restart, so a tick deletes it now. If the tick fails, as
     // on a full disk, the read goes ahead anyway.
-    await this.#gate.submit(['tick']).catch(() => {});
+    await running.submitUpkeep(['tick']).catch(() => {});
     return running.query(() => this.run(request));
   }
 
@@ -299,8 +292,6 @@ export class TableMachine extends TableState {
     if (this.#heardAt.has(id)) this.#heardAt.set(id, environment.monotonic());
     // A new leader must know all sessions and keys before it judges the request.
     if (!this.#running.isLeading) await this.#running.query(() => {});
-    const admitting = this.#gate.admit(calls);
-    if (admitting !== undefined) await admitting;
     await this.#reclaimer.backlog;
     const known = this.#answerToDuplicate(session);
     if (known !== undefined) return outcomesOf(known);

@@ -14,7 +14,6 @@ import type { DiskLevel } from '../store/headroom.js';
 import { bytesOf } from '../table-state/key-map.js';
 import { lengthOf, offsetOf, type Place, placesOf } from '../table-state/table-calls.js';
 import type { Copy, TableState } from '../table-state/table-state.js';
-import type { FeatureGate } from './feature-gate.js';
 import type { ValueReader } from './value-reader.js';
 
 /** The `segmentBytes` of a table that was given none. Its segments reach that size only as its data grows. */
@@ -94,7 +93,6 @@ export class ValueReclaimer {
   readonly #running: RunningMachine<TableState>;
   readonly #state: TableState;
   readonly #values: ValueReader;
-  readonly #gate: FeatureGate;
   readonly #host: ReclaimerHost;
   /** The passes and snapshots of a purge take turns with the usual ones. */
   readonly #turns = new SerialQueue();
@@ -120,11 +118,10 @@ export class ValueReclaimer {
    */
   #trimming: { readonly logStart: number; readonly written: number } | undefined;
 
-  constructor(running: RunningMachine<TableState>, values: ValueReader, gate: FeatureGate, host: ReclaimerHost) {
+  constructor(running: RunningMachine<TableState>, values: ValueReader, host: ReclaimerHost) {
     this.#running = running;
     this.#state = running.machine;
     this.#values = values;
-    this.#gate = gate;
     this.#host = host;
     if (host.growsSegments) host.log.limitSegments(() => this.#segmentBytes);
   }
@@ -283,7 +280,7 @@ export class ValueReclaimer {
    * filling the log.
    */
   async #earlySnapshot(): Promise<void> {
-    await this.#gate.submit(['tick', Math.ceil(ENCODED_SHARE * this.#state.stateBytes)]);
+    await this.#running.submitUpkeep(['tick', Math.ceil(ENCODED_SHARE * this.#state.stateBytes)]);
     await this.snapshot();
   }
 
@@ -356,7 +353,7 @@ export class ValueReclaimer {
     const values = await this.#values.read(live.map(({ place }) => place)).catch(() => this.#readEach(live));
     const copies = live.map(({ key, revision, piece }, i): Copy => [bytesOf(key), revision, values[i]!, piece]);
     this.#writer.value(copies, 'copies');
-    await this.#gate.submit(['copy'], this.#writer.take());
+    await this.#running.submitUpkeep(['copy'], this.#writer.take());
   }
 
   /** Reads the values one by one, so that an error can name the key that blocks the copying. */

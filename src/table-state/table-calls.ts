@@ -9,13 +9,13 @@ import { unpack } from '../machine/values.js';
 import { isPlainMsgpack } from '../input/plain-msgpack.js';
 import { MAX_NUMBER_BYTES, MAX_STREAM_ID } from './stream-keys.js';
 
-/** The machine version from which batches can be staged, and `clear` is atomic. It needs feature level 9. */
+/** The machine version from which batches can be staged, and `clear` is atomic. */
 export const BULK_VERSION = 2;
-/** The machine version that has the calls `append` and `trim`. It needs feature level 11. */
+/** The machine version that has the calls `append` and `trim`. */
 export const STREAMS_VERSION = 3;
-/** The machine version from which appends to an ordered set of streams write links. It needs feature level 12. */
+/** The machine version from which appends to an ordered set of streams write links. */
 export const ORDER_VERSION = 4;
-/** The machine version that has the command `forget`. It needs feature level 12. */
+/** The machine version that has the command `forget`. */
 export const PURGE_VERSION = 4;
 
 export const MAX_KEY_BYTES = 64 * 1024;
@@ -235,11 +235,6 @@ export function fitsOneCall([, operations, conditions, prefix, , appends]: Appen
     keyBytes += keys * (prefix.length + stream.length + MAX_NUMBER_BYTES);
   }
   return count <= MAX_OPERATIONS && keyBytes <= MAX_CALL_BYTES;
-}
-
-export function needsLevel9(table: string): VarveError {
-  const problem = `a batch of more than ${MAX_CALL_BYTES} bytes or ${MAX_OPERATIONS} operations needs feature level 9`;
-  return new VarveError('BATCH_TOO_LARGE', `table "${table}": ${problem}: upgrade all nodes, or split the batch`);
 }
 
 type Test = (value: unknown) => boolean;

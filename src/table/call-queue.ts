@@ -23,7 +23,6 @@ import {
   type Sent,
   SMALL_VALUE_BYTES,
 } from '../table-state/table-calls.js';
-import { featureOf, type TableFeature } from '../table-state/table-features.js';
 import { GOODBYE_MS, randomId, type TableLink } from './table-link.js';
 
 /** A request takes no further call beyond this size. Reading one of its values later means checking all of it. */
@@ -79,13 +78,12 @@ export interface Task {
 }
 
 /** The leader accepts or refuses all calls of one kind alike. */
-type Kind = 'read' | `${TableFeature} ${'delete' | 'small put' | 'put'}`;
+type Kind = 'read' | 'delete' | 'small put' | 'put';
 
 function kindOf(call: Call): Kind {
   if (!isWrite(call)) return 'read';
   const bytes = largestValue(call);
-  const kind = bytes < 0 ? 'delete' : bytes <= SMALL_VALUE_BYTES ? 'small put' : 'put';
-  return `${featureOf(call)} ${kind}`;
+  return bytes < 0 ? 'delete' : bytes <= SMALL_VALUE_BYTES ? 'small put' : 'put';
 }
 
 /** @param read its buffers must not change */

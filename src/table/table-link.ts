@@ -147,7 +147,6 @@ async function openLocal(name: string, options: LinkOptions, warn: (error: Varve
       },
       // The only handle ends with the table, so it cannot leave pins behind.
       pinIdleMs: Infinity,
-      mayUpgrade: () => true,
       onFailure: warn,
       keepHeadroom: () => store.keepHeadroom([LOCAL_TOPIC]),
     });

@@ -9,7 +9,6 @@ import { refuseEarly } from './command-gate.js';
 import { isInternal } from '../../controller/internal-topics.js';
 import { type Environment, sleep, type Timer } from '../../system/environment.js';
 import { VarveError } from '../../errors/errors.js';
-import { supports } from '../../conventions/features.js';
 import { messageOf, stackOf } from '../../machine/mistakes.js';
 import { RunningMachine } from '../../machine/running-machine.js';
 import type { SessionRow } from '../../machine/session-table.js';
@@ -299,7 +298,6 @@ export class HostedMachines {
       log: replica.log,
       nodes: this.#erasures.nodesOf(replica),
       pinIdleMs: TABLE_PIN_IDLE_MS,
-      mayUpgrade: (feature) => supports(plane.controller.commonLevel, feature),
       keepHeadroom: () => node.keepHeadroom([topic]),
       readFailure: (error) => replica.readFailure(error),
     });
