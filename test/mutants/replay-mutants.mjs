@@ -73,3 +73,30 @@ export const replayMutants = [
   ...shape('rocketmq-groups', 'lock-ticks', ROCKETMQ, "command.type === 'lock' && «command.ticks === true»"),
   ...shape('rocketmq-groups', 'join-keeps-others', ROCKETMQ, '«command.keepsOthers === true»'),
 ];
+
+const RUNNING = 'src/machine/running-machine.ts';
+const raised = (test) => ({ files: ['test/machine/raised-versions.test.ts'], test });
+
+export const versionMutants = [
+  {
+    name: 'version-not-raised',
+    says: "a built-in machine's commands are stored under the version that its log happens to have",
+    file: 'src/machine/submissions.ts',
+    changes: [['if (version !== undefined) this.#log.append(', 'if (false) this.#log.append(']],
+    killer: raised('first command'),
+  },
+  {
+    name: 'version-raised-by-reads',
+    says: 'opening and reading a table raise its version',
+    file: RUNNING,
+    changes: [['!this.#isWrittenTo || ', '']],
+    killer: raised('raise nothing'),
+  },
+  {
+    name: 'version-beyond-level',
+    says: 'a leader raises the version beyond what the cluster has agreed to',
+    file: RUNNING,
+    changes: [['this.host?.featureLevel() ?? FEATURE_LEVEL', 'FEATURE_LEVEL']],
+    killer: raised('as far as'),
+  },
+];
