@@ -256,7 +256,7 @@ export async function deleteQueue(
   // During the wait, a lost connection's queue may have been deleted and another declared with its name. That new one must be kept.
   const queue = named() === meant ? host.findQueue(name) : undefined;
   try {
-    if (queue !== undefined && request.ifUnused) await host.engine.whenReleased?.(queue);
+    if (queue !== undefined && request.ifUnused) await host.engine.whenReleased(queue);
     return queue === undefined
       ? 0
       : await host.streams.delete(queue, { ifUnused: request.ifUnused, ifEmpty: request.ifEmpty }, host, origin);

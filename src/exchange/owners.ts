@@ -32,7 +32,7 @@ export class Owners {
     this.#channel.serve(async (owner) => {
       // After a stall, this node may not have noticed yet that the owner's socket is closed. So it answers only after it has released its
       // disconnected clients.
-      if (this.open.has(owner)) await (await openQueues(node)).whenDeparted?.();
+      if (this.open.has(owner)) await (await openQueues(node)).whenDeparted();
       return this.open.has(owner);
     });
   }

@@ -69,7 +69,7 @@ export interface DescribedQueue extends QueueSummary, Pick<Queue, 'settings'> {
   readonly id: number;
 }
 
-export interface PeekedMessage extends QueuedMessage {
+export interface PeekedMessage extends Omit<QueuedMessage, 'failures'> {
   /** The body's full length; the body itself may be truncated. */
   readonly bodyBytes: number;
 }

@@ -9,7 +9,7 @@ import type { SessionWait } from './lost-connections.js';
 import { retryLater, RunningHandlers } from './running-handlers.js';
 import type { CommandOf, ShardErrorCode } from './shard/shard-commands.js';
 import type { HeldDelivery, Receiver, ShardSession } from './shard-session.js';
-import type { ConsumeOptions, DrainableConsumer, Message, Queue, QueueConsumer } from './contract/types.js';
+import type { ConsumeOptions, Message, Queue, QueueConsumer } from './contract/types.js';
 import { isRecoverable, Signal } from './contract/waiting.js';
 import { type CopyHolder, WaitingCopies } from './waiting-copies.js';
 
@@ -23,7 +23,7 @@ const DRAIN_POLL_MS = 250;
 /** How long a draining consumer waits for the shard to answer. If it gives up, its messages are released when this node's session ends. */
 const DRAIN_SILENCE_MS = { allSettled: 5000, unsettled: 30_000 };
 
-export class LocalConsumer implements DrainableConsumer, Receiver, CopyHolder {
+export class LocalConsumer implements QueueConsumer, Receiver, CopyHolder {
   readonly queue: Queue;
   readonly #session: ShardSession;
   readonly #options: ConsumeOptions;

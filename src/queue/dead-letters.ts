@@ -33,12 +33,12 @@ import type { ShardMachine } from './shard/shard-machine.js';
 import { encode } from './shard-session.js';
 import type { Shard, Shards } from './shards.js';
 import { type LimitedQueues, TargetRoom } from './target-room.js';
+import type { QueueEngine } from './contract/engine-types.js';
 import type {
   DeadLetter,
   DeadLetterRoute,
   DeadLetterRouter,
   Queue,
-  QueueEngine,
   QueueStats,
   TopicQueues,
 } from './contract/types.js';

@@ -12,5 +12,6 @@ export { BODY_BYTES_CEILING, MAX_BODY_BYTES } from './contract/message-format.js
 export { openQueues } from './client/open-queues.js';
 export { queueMachines } from './open.js';
 export { parseSelector } from './selector/parser.js';
+export type * from './contract/engine-types.js';
 export type * from './contract/types.js';
 export type * from './contract/worker-types.js';

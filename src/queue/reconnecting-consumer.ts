@@ -5,11 +5,11 @@
 import { type AbortOptions, unlessAborted, type VarveError } from '../main.js';
 import { callSafely } from '../diagnostics/callback-errors.js';
 import { check, integer } from '../errors/arguments.js';
-import type { ConsumeOptions, DrainableConsumer } from './contract/types.js';
+import type { ConsumeOptions, QueueConsumer } from './contract/types.js';
 import { isRecoverable, type Lifetime } from './contract/waiting.js';
 import { RunningHandlers } from './running-handlers.js';
 
-type OnYield = Parameters<DrainableConsumer['pause']>[0];
+type OnYield = Parameters<QueueConsumer['pause']>[0];
 
 /**
  * The errors that are normal when a consumer starts again. The shard may still count the lost consumer, which keeps an exclusive one out,
@@ -23,20 +23,20 @@ export function isExpectedRefusal(error: unknown): boolean {
   return isRecoverable(error) || EXPECTED_REFUSALS.has((error as VarveError).code);
 }
 
-export class ReconnectingConsumer implements DrainableConsumer {
-  readonly #consume: (options: ConsumeOptions) => Promise<DrainableConsumer>;
+export class ReconnectingConsumer implements QueueConsumer {
+  readonly #consume: (options: ConsumeOptions) => Promise<QueueConsumer>;
   readonly #options: ConsumeOptions;
   readonly #lifetime: Lifetime;
   readonly #onError: (error: Error) => void;
   readonly #handlers: RunningHandlers;
   /** Undefined during an outage. */
-  #current: DrainableConsumer | undefined;
+  #current: QueueConsumer | undefined;
   #prefetch: number | undefined;
   #pause: { readonly onYield: OnYield } | undefined;
   #isStopped = false;
 
   constructor(
-    consume: (options: ConsumeOptions) => Promise<DrainableConsumer>,
+    consume: (options: ConsumeOptions) => Promise<QueueConsumer>,
     options: ConsumeOptions,
     lifetime: Lifetime,
     onError: (error: Error) => void,
@@ -81,6 +81,16 @@ export class ReconnectingConsumer implements DrainableConsumer {
   async cancel(): Promise<void> {
     this.#isStopped = true;
     await this.#current?.cancel();
+  }
+
+  async handOver(): Promise<void> {
+    this.#isStopped = true;
+    await this.#current?.handOver();
+  }
+
+  async interrupt(): Promise<void> {
+    this.#isStopped = true;
+    await this.#current?.interrupt();
   }
 
   drain(options?: AbortOptions): Promise<void> {

@@ -81,5 +81,5 @@ export class RunningHandlers {
 /** Returns the message of a handler that has thrown to its queue, as a failed delivery. */
 export function retryLater(delivery: Delivery): Promise<boolean> {
   if (delivery.queue.settings.backoffMs !== undefined) return delivery.release();
-  return delivery.release(backoffMs(BACKOFF, delivery.failures ?? 0));
+  return delivery.release(backoffMs(BACKOFF, delivery.failures));
 }

@@ -1,6 +1,7 @@
 /** Tracks how many more dead letters the queues that reject on overflow can take. Each queue is asked once, and then counted locally. */
+import type { QueueEngine } from './contract/engine-types.js';
 import type { VarveError } from '../main.js';
-import type { Message, Queue, QueueEngine, QueueSettings } from './contract/types.js';
+import type { Message, Queue, QueueSettings } from './contract/types.js';
 
 export interface LimitedQueues extends Pick<QueueEngine, 'stats'> {
   settingsInForce(queue: Queue): QueueSettings;

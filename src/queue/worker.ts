@@ -225,7 +225,7 @@ export class Worker implements QueueWorker {
     this.#source.onEvent({ level: 'warn', event: 'job-failed', details });
   }
 
-  #outcomeOf({ queue, failures = 0 }: Job): 'retried' | 'dead-lettered' | 'dropped' {
+  #outcomeOf({ queue, failures }: Job): 'retried' | 'dead-lettered' | 'dropped' {
     const { maxDeliveries = Infinity, deadLetter } = this.#source.settingsInForce(queue);
     if (failures + 1 < maxDeliveries) return 'retried';
     return deadLetter === undefined ? 'dropped' : 'dead-lettered';

@@ -21,7 +21,15 @@ const INTERNAL = new Set([
 ]);
 
 /** Interfaces that only Varve implements, as their docstrings say. Like classes, they may gain members. */
-const NOT_IMPLEMENTED = new Set(['Log', 'ClientAccess', 'BrokerSecurity', 'torture:TrialClient']);
+const NOT_IMPLEMENTED = new Set([
+  'Log',
+  'ClientAccess',
+  'BrokerSecurity',
+  'queue:QueueEngine',
+  'queue:Delivery',
+  'queue:QueueConsumer',
+  'torture:TrialClient',
+]);
 
 /**
  * @param entryPoints specifier → path of its declaration file

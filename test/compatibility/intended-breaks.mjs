@@ -19,5 +19,22 @@ export const INTENDED_BREAKS = {
     'type new broker:ClientQuota(2).access: FullClientAccess',
   ],
   FullBrokerSecurity: ['type FullBrokerSecurity', 'type Node.security: FullBrokerSecurity'],
+  FullQueueEngine: ['type queue:FullQueueEngine'],
+  NodeQueues: [
+    'type queue:NodeQueues',
+    'type queue:openQueues()<>: queue:NodeQueues',
+    // QueueEngine has taken over the wider signatures of these calls.
+    'type queue:QueueEngine.peek()<><>: queue:QueuedMessage',
+    'type queue:QueueEngine.publish(2): queue:Message',
+    'type queue:QueueEngine.publish(3): queue:PublishOptions',
+  ],
+  ExtendableDelivery: [
+    'type queue:ExtendableDelivery',
+    'type queue:ConsumeOptions.onDelivery(1): queue:ExtendableDelivery',
+    'type queue:QueueEngine.get()<>.delivery: queue:ExtendableDelivery',
+  ],
+  DrainableConsumer: ['type queue:DrainableConsumer', 'type queue:QueueEngine.consume()<>: queue:DrainableConsumer'],
+  'QueueEngine.settle': ['type queue:QueueEngine has settle', 'type queue:QueueEngine.settle'],
+  '`Job`': ['Job', 'ListedMessage', 'QueuedMessage', 'QueueOwner', 'Topology'].map((name) => `type queue:${name}{} requires`),
   '`Log`': ['type Store.openLog()<>{} requires'],
 };

@@ -392,14 +392,14 @@ test('delayed and ticket-released messages are appended into a partition exactly
     messages.map(({ body }) => `${body}`),
   );
   const decisions = [
-    [3, 'reject'],
-    [2, 'ack'],
-    [2, 'reject'],
-    [1, 'reject'],
-    [1, 'reject'],
-    [9, 'ack'],
+    [3, 'commit'],
+    [2, 'rollback'],
+    [2, 'commit'],
+    [1, 'commit'],
+    [1, 'commit'],
+    [9, 'rollback'],
   ] as const;
-  const decided = await Promise.all(decisions.map(([ticket, outcome]) => engines[3]!.settle(half, ticket, outcome)));
+  const decided = await Promise.all(decisions.map(([ticket, outcome]) => engines[3]!.decide(half, ticket, outcome)));
   expect(decided).toEqual([true, true, false, true, false, false]);
   await checks.got[1]!.release();
   await checks.has(3);

@@ -63,7 +63,7 @@ export const TASKS = {
       'Queues.work': 'Run the jobs of a queue',
     },
     sections: `openQueues Queues QueueSettings Message Job WorkOptions QueueWorker queueMachines QueueEngine.declare QueueEngine.publish
-      QueueEngine.consume QueueEngine.get Delivery ExtendableDelivery ConsumeOptions QueueConsumer DrainableConsumer`,
+      QueueEngine.consume QueueEngine.get Delivery ConsumeOptions QueueConsumer`,
     module: 'varve/queue',
   },
   clients: {

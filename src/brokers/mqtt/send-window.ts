@@ -148,9 +148,9 @@ export class SendWindow {
    */
   async close(isInterrupted: boolean): Promise<void> {
     const consumer = this.#consumer;
-    const cancelled = isInterrupted && consumer?.interrupt ? consumer.interrupt() : consumer?.cancel();
+    const cancelled = isInterrupted ? consumer?.interrupt() : consumer?.cancel();
     const returned = Array.from(this.#inFlight.values(), (delivery) =>
-      isInterrupted && delivery?.interrupt ? delivery.interrupt() : delivery?.release(),
+      isInterrupted ? delivery?.interrupt() : delivery?.release(),
     );
     await Promise.all([cancelled, ...returned]);
   }

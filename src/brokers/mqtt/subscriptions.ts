@@ -82,12 +82,12 @@ export class Subscriptions {
 
   /** @returns a function to call after the CONNACK, which sends the retained messages that the session is owed */
   async attach(queue: Queue): Promise<() => void> {
-    if (this.#isSuccessor) await this.#broker.engine.topology.fence?.([queue.id, this.#remote.connection]);
+    if (this.#isSuccessor) await this.#broker.engine.topology.fence([queue.id, this.#remote.connection]);
     const reliable = this.#load(queue).filter(({ options }) => options.qos !== 0);
     const owed = this.#owed?.resume(reliable) ?? [];
     const release = this.outbox.hold();
     const stamp = owed.length > 0 ? await this.#broker.ask('retainedStamp') : 0;
-    if (this.#isSuccessor) await this.#broker.engine.takeOver?.(queue, this.#remote);
+    if (this.#isSuccessor) await this.#broker.engine.takeOver(queue, this.#remote);
     await this.#consume();
     return () => this.#startRetained(owed, stamp, release, true);
   }
@@ -365,7 +365,7 @@ export class Subscriptions {
     }
     const sending = this.#sendingOf(message, () => publisherOf(stored), delivery.storedAt, delivery.redeliveries > 0);
     // A failed delivery shows that the message was in flight with QoS 1. It keeps that QoS, even if the subscription's was lowered since.
-    const wasInFlight = (delivery.failures ?? 0) > 0 && message.qos === 1;
+    const wasInFlight = delivery.failures > 0 && message.qos === 1;
     if (sending === undefined || (sending.dup && sending.qos === 0 && !wasInFlight)) return false;
     this.outbox.send(message, wasInFlight ? { ...sending, qos: 1 } : sending, delivery);
     return true;

@@ -4,7 +4,7 @@
  */
 import { setMaxListeners } from 'node:events';
 import { type Environment, isTransient, type Pacer, retry, turn, VarveError } from '../../main.js';
-import type { ConsumeOptions, ExtendableDelivery, Message, Queue, QueueConsumer } from '../../queue/main.js';
+import type { ConsumeOptions, Delivery, Message, Queue, QueueConsumer } from '../../queue/main.js';
 import { EMPTY } from '../../listener/bytes.js';
 import type { Entry, Page, Pages } from './pages.js';
 import type { Subscription } from './subscription.js';
@@ -39,7 +39,7 @@ export interface Readers {
   readonly starved: Set<StreamConsumer>;
 }
 
-export class StreamConsumer implements QueueConsumer {
+export class StreamConsumer implements Omit<QueueConsumer, 'drain'> {
   /** The consumer that is registered with the queue engine on behalf of this stream consumer. */
   registration: QueueConsumer | undefined;
   readonly #stream: Queue;
@@ -93,6 +93,10 @@ export class StreamConsumer implements QueueConsumer {
     this.#wake();
     await this.registration?.cancel();
   }
+
+  /** A stream's messages never return, so these only cancel. */
+  readonly handOver = this.cancel;
+  readonly interrupt = this.cancel;
 
   end(reason: 'deleted' | 'lost'): void {
     if (this.ended.aborted) return;
@@ -185,10 +189,11 @@ export class StreamConsumer implements QueueConsumer {
   }
 }
 
-class StreamDelivery implements ExtendableDelivery {
+class StreamDelivery implements Delivery {
   readonly queue: Queue;
   readonly storedAt: number;
   readonly redeliveries = 0;
+  readonly failures = 0;
   readonly ticket = undefined;
   /** The message is dropped once sent, since it keeps its whole page alive. */
   message: Message;
@@ -216,4 +221,5 @@ class StreamDelivery implements ExtendableDelivery {
   readonly postpone = this.ack;
   readonly requeue = this.ack;
   readonly reject = this.ack;
+  readonly interrupt = this.ack;
 }

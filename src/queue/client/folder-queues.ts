@@ -1,4 +1,5 @@
 /** Queues in a folder: `openQueues({ directory })`. They run on a private node with one shard, which opens no port. */
+import { Closing } from '../../concurrency/closing.js';
 import { systemRuntime } from '../../cluster/node/node-runtime.js';
 import { callSafely, warnOfCallbackErrors } from '../../diagnostics/callback-errors.js';
 import { checkFields, FUNCTION, STRING } from '../../errors/arguments.js';
@@ -48,6 +49,7 @@ export async function openFolder(options: FolderQueueOptions): Promise<Queues> {
     await node.close().catch(() => {});
     throw withAdvice(error, directory);
   }
+  const closing = new Closing('the queues are closed');
   return {
     declare: (name, settings) => engine.declare(name, settings),
     publish: engine.publish.bind(engine),
@@ -58,10 +60,10 @@ export async function openFolder(options: FolderQueueOptions): Promise<Queues> {
     purge: (queue) => engine.purge(queue),
     delete: (queue, conditions) => engine.delete(queue, conditions),
     close: () =>
-      engine
-        .close()
-        .then(() => takeSnapshots(node))
-        .then(() => node.close()),
+      closing.close(
+        () => engine.close().then(() => takeSnapshots(node)),
+        () => node.close(),
+      ),
   };
 }
 

@@ -1,8 +1,9 @@
 /** `openQueues`, which chooses among the three ways to reach queues. */
+import type { QueueEngine } from '../contract/engine-types.js';
 import { isObject } from '../../errors/arguments.js';
 import { type Node, VarveError } from '../../main.js';
 import type { QueueEngineOptions } from '../contract/types.js';
-import type { ClientQueueOptions, FolderQueueOptions, NodeQueues, Queues } from '../contract/worker-types.js';
+import type { ClientQueueOptions, FolderQueueOptions, Queues } from '../contract/worker-types.js';
 import { openEngine } from '../open.js';
 import { openClient } from './queue-client.js';
 
@@ -16,7 +17,7 @@ export function openQueues(options: FolderQueueOptions | ClientQueueOptions): Pr
  * majority of the nodes without a deadline, so start them all before awaiting it. The engine ends with the node.
  * @throws VarveError INVALID_ARGUMENT; INVALID_CONFIG if the node lacks `queueMachines`; UNSUPPORTED_VERSION; CLOSED
  */
-export function openQueues(node: Node, options?: QueueEngineOptions): Promise<NodeQueues>;
+export function openQueues(node: Node, options?: QueueEngineOptions): Promise<QueueEngine>;
 export function openQueues(
   where: Node | FolderQueueOptions | ClientQueueOptions,
   options?: QueueEngineOptions,

@@ -1,7 +1,7 @@
 /** The public interface of the queue engine: docs/reference/queues.md. */
 import type { Origin } from '../../concurrency/change-origin.js';
 import type { AbortOptions, ClientIdentity, Operation, Partition, RecordInput } from '../../main.js';
-import type { Fence, OwnerConnection, RequestGuard } from './connections.js';
+import type { Fence, RequestGuard } from './connections.js';
 import type { Requester } from './rights.js';
 
 /** A typed value that selectors and other protocols can read. */
@@ -177,9 +177,9 @@ export interface QueueOwner {
    * @throws VarveError QUEUE_IN_USE if a later connection has adopted it
    * @internal
    */
-  adopt?(queue: Queue, connection: number): Promise<boolean>;
+  adopt(queue: Queue, connection: number): Promise<boolean>;
   /** @internal */
-  readonly hasQueues?: boolean;
+  readonly hasQueues: boolean;
   /** Deletes the owner's queues, and waits up to 30 s for that. Never rejects. */
   close(): Promise<void>;
 }
@@ -201,7 +201,7 @@ export interface QueuedMessage {
   /** The number of earlier deliveries from this queue. Above 0, the message is a redelivery. */
   readonly redeliveries: number;
   /** The earlier deliveries that count towards `maxDeliveries`: those of `redeliveries` that were not interrupted. @internal */
-  readonly failures?: number;
+  readonly failures: number;
   /** The number that identifies the message in `find` and `decide`. Set only in a queue with `tickets`. */
   readonly ticket: number | undefined;
 }
@@ -210,13 +210,13 @@ export interface QueuedMessage {
  * A message that this node holds until it is settled, also after its consumer was cancelled. Only the first settlement counts.
  * Settlements are batched, and take effect before later calls for that queue on this node. Their promises never reject. True
  * means that this call has settled the message, and is committed. False means that the delivery had timed out, was settled before, or
- * went with its queue, or that the node was cut off: the message may be delivered again.
+ * went with its queue, or that the node was cut off: the message may be delivered again. Only Varve implements this interface.
  */
 export interface Delivery extends QueuedMessage {
   /** The queue that the message came from. */
   readonly queue: Queue;
   /** Puts the message back as a redelivery that has not failed. For a broker that closes a connection for reasons of its own. @internal */
-  interrupt?(): Promise<boolean>;
+  interrupt(): Promise<boolean>;
   /** Removes the message. This has no effect after the queue's `ackTimeoutMs`. */
   ack(): Promise<boolean>;
   /** Puts the message back in its place, as a failed delivery: after `delayMs`, or else the queue's backoff. */
@@ -227,10 +227,6 @@ export interface Delivery extends QueuedMessage {
   requeue(): Promise<boolean>;
   /** Dead-letters the message. The first 1,024 characters of the reason, or of the error's message, become its `deadLetterDetail`. */
   reject(reason?: string | Error): Promise<boolean>;
-}
-
-/** A delivery as `consume` and `get` give it. */
-export interface ExtendableDelivery extends Delivery {
   /**
    * Moves the deadline to at least `ms` from now; by default, the queue's `ackTimeoutMs`.
    * @returns false if the message is no longer held, so that another consumer may have it
@@ -273,7 +269,7 @@ export interface ConsumeOptions extends TakeOptions {
    * Called in the order of delivery, from a later event-loop turn than the one in which `consume` resolves. If it throws or its promise
    * rejects, the engine's `onError` gets the error, and an unsettled delivery is released with a backoff.
    */
-  readonly onDelivery: (delivery: ExtendableDelivery) => void;
+  readonly onDelivery: (delivery: Delivery) => void;
   /** Called just before each `onDelivery`. If it pauses the consumer, for example because memory is short, that delivery waits. */
   readonly beforeDelivery?: (() => void) | undefined;
   /**
@@ -311,7 +307,7 @@ export interface ConsumeOptions extends TakeOptions {
   readonly origin?: { readonly client: ClientIdentity; readonly tag: string } | undefined;
 }
 
-/** A subscription to one queue. Consumers of a queue take turns. */
+/** A subscription to one queue. Consumers of a queue take turns. Only Varve implements this interface. */
 export interface QueueConsumer {
   /**
    * Stops calls of `onDelivery` at once, for example while a socket is full. About 8 MiB may stay assigned to the
@@ -331,13 +327,9 @@ export interface QueueConsumer {
    */
   cancel(): Promise<void>;
   /** Like `cancel`, but the next single active consumer starts without waiting for this one's unsettled messages. @internal */
-  handOver?(): Promise<void>;
+  handOver(): Promise<void>;
   /** Like `cancel`, but the queue treats the client as after a crash. For a broker that closes a connection for reasons of its own. @internal */
-  interrupt?(): Promise<void>;
-}
-
-/** A consumer as `consume` gives it. */
-export interface DrainableConsumer extends QueueConsumer {
+  interrupt(): Promise<void>;
   /**
    * Stops calls of `onDelivery` at once, waits until each delivery so far is settled or no longer held, and then cancels the consumer.
    * It also waits up to 60 s for a pending `onDelivery` whose delivery was lost. It gives up on a shard that is silent for 30 s, or for
@@ -422,9 +414,9 @@ export interface Topology {
   /** False while this node's lease has expired. The copy may then be stale, so do not route by it. */
   readonly isCurrent: boolean;
   /** Counts the changes that this node has seen. @internal */
-  readonly version?: number;
+  readonly version: number;
   /** How often `isCurrent` has become true. A rise shows that this node's copy may have been stale in between. @internal */
-  readonly leaseCount?: number;
+  readonly leaseCount: number;
   /** Resolves when `isCurrent`. @throws VarveError CLOSED */
   whenCurrent(options?: AbortOptions): Promise<void>;
   /** The queue of this name. */
@@ -457,117 +449,7 @@ export interface Topology {
    * @throws VarveError SESSION_EXPIRED if a later connection has already called `fence` for the queue
    * @internal
    */
-  fence?(fence: Fence): Promise<void>;
-}
-
-/**
- * The queues of a cluster, from any node, with the node's rights. Calls for one queue take effect in call order, so do not await
- * one before the next. They wait through elections, and fail with OUTCOME_UNKNOWN or SESSION_EXPIRED after 30 s without a leader,
- * and with CLOSED when the node stops. Calls that name a deleted queue fail with UNKNOWN_QUEUE, unless they say otherwise.
- */
-export interface QueueEngine {
-  /** Queues by name, and the brokers' routing state. */
-  readonly topology: Topology;
-  /** Creates a queue unless the name exists. @throws VarveError INVALID_ARGUMENT */
-  declare(name: string, settings?: QueueSettings, owner?: QueueOwner): Promise<Declaration>;
-  /** Deletes a queue. @returns how many messages were ready; @throws VarveError QUEUE_IN_USE, QUEUE_NOT_EMPTY */
-  delete(queue: Queue, options?: { readonly ifUnused?: boolean; readonly ifEmpty?: boolean }): Promise<number>;
-  /** Like `delete`, but the deletion is dropped if the client `origin` has gone: see concurrency/change-origin.ts. @internal */
-  delete(
-    queue: Queue,
-    options: { readonly ifUnused?: boolean; readonly ifEmpty?: boolean },
-    origin: Origin,
-  ): Promise<number>;
-  /** Drops the ready and delayed messages, and dead letters that wait for a target. @returns how many */
-  purge(queue: Queue): Promise<number>;
-  /** Like `purge`, but the purge is dropped if the client `origin` has gone: see concurrency/change-origin.ts. @internal */
-  purge(queue: Queue, origin: Origin): Promise<number>;
-  /** The counts of a queue. */
-  stats(queue: Queue): Promise<QueueStats>;
-  /** Like `stats`, but also restarts the queue's `expiresMs`. */
-  touch(queue: Queue): Promise<QueueStats>;
-  /** Creates an owner for exclusive queues. It costs nothing until it owns a queue. */
-  owner(): QueueOwner;
-  /** @internal */
-  owner(connection: OwnerConnection | undefined): QueueOwner;
-  /** Resolves once this node has released the consumers, messages and exclusive queues of clients that have disconnected. @internal */
-  whenDeparted?(): Promise<void>;
-  /**
-   * Stores a message in each of these queues. The message is copied before this returns.
-   * @returns true once a majority has flushed it for all queues; false if a queue was full, in which case the others
-   *   keep it
-   * @throws VarveError INVALID_ARGUMENT, BATCH_TOO_LARGE, DISK_FULL, OVERLOADED: nothing was stored; UNKNOWN_QUEUE if a queue has
-   *   been deleted, in which case the others keep it too
-   */
-  publish(queues: readonly Queue[], message: Message, options?: PublishOptions): Promise<boolean>;
-  /**
-   * Raises the limit of the bodies that this node publishes, up to 128 MiB. It is never lowered.
-   * @throws VarveError INVALID_ARGUMENT
-   */
-  allowBodyBytes(bytes: number): void;
-  /** True while too many published bytes are unconfirmed. The broker should then stop reading from publishers. */
-  readonly throttled: boolean;
-  /** Resolves when `throttled` is false. */
-  whenWritable(options?: AbortOptions): Promise<void>;
-  /**
-   * Why publishers must wait: the replicas' disks or a node's memory are nearly full. Undefined while they have room. Keep delivering
-   * and settling, which is what frees the space.
-   */
-  readonly blocked: string | undefined;
-  /** Calls back when `blocked` begins or ends. @returns a function that ends the watch */
-  watchBlocked(onChange: (reason: string | undefined) => void): () => void;
-  /** Resolves when `blocked` is undefined, or the engine has closed. */
-  whenUnblocked(options?: AbortOptions): Promise<void>;
-  /** Starts a consumer. @throws VarveError QUEUE_IN_USE if it or another consumer is exclusive */
-  consume(queue: Queue, options: ConsumeOptions): Promise<DrainableConsumer>;
-  /** Cancels the consumers of the client's earlier connections to this queue, and returns their messages to it. @internal */
-  takeOver?(queue: Queue, client: RemoteClient): Promise<void>;
-  /** Resolves once no session of a lost node owns the queue, consumes from it or holds one of its messages. @internal */
-  whenReleased?(queue: Queue): Promise<void>;
-  /** Takes the next message, and says how many are still ready. Undefined if there is none. */
-  get(
-    queue: Queue,
-    options?: TakeOptions,
-  ): Promise<{ readonly delivery: ExtendableDelivery; readonly ready: number } | undefined>;
-  /** Reads up to `count` (at most 1,000) ready messages from the head without taking them; fewer if they exceed 32 MiB. */
-  peek(queue: Queue, count: number): Promise<QueuedMessage[]>;
-  /** Reads all ready and unacknowledged messages in queue order, a page at a time, except those published later. */
-  browse(queue: Queue, options?: Pick<TakeOptions, 'zeroCopy'>): AsyncIterable<QueuedMessage>;
-  /** Publishes to one queue with `tickets`, without deduplication or refusal. @returns the message's ticket: 1, 2, … in each queue */
-  deposit(queue: Queue, message: Message): Promise<number>;
-  /** Reads the message with this ticket, whether it is delayed, ready or held. */
-  find(queue: Queue, ticket: number): Promise<QueuedMessage | undefined>;
-  /**
-   * Commits a half (transactional) message to the queue's `deadLetter` target, or drops it.
-   * @returns false if the message is gone, or is part of a prepared transaction
-   */
-  decide(queue: Queue, ticket: number, decision: 'commit' | 'rollback'): Promise<boolean>;
-  /** The older name of `decide`: 'reject' commits, and 'ack' rolls back. */
-  settle(queue: Queue, ticket: number, outcome: 'ack' | 'reject'): Promise<boolean>;
-  /**
-   * Applies a transaction atomically, over any queues. Await it before calls that must come after it.
-   * @throws VarveError TRANSACTION_ABORTED if a queue is full or deleted, or a delivery is no longer held: nothing was published, and its
-   *   deliveries are released; DISK_FULL, OVERLOADED if it publishes: nothing has changed
-   */
-  commit(transaction: QueueTransaction): Promise<void>;
-  /** Registers the router for queues with `deadLetter: { router: name }`. Do so on every node: dead letters wait for it. */
-  route(name: string, router: DeadLetterRouter): void;
-  /**
-   * Lets policies change the settings of new and existing queues: the adjuster is asked again whenever `node.access` changes. An
-   * engine has one; register it on every node. A new `ttlMs` applies to messages that are stored afterwards.
-   */
-  adjust(adjuster: QueueAdjuster): void;
-  /**
-   * Tells `varve queue` and `Admin` about queues that are backed by a topic. An engine has one such kind; register it
-   * on every node.
-   */
-  keepInTopics(queues: TopicQueues): void;
-  /**
-   * Closes the engine. Call this just before closing the node: other nodes then get this one's unsettled messages at once, instead of
-   * after `sessionTimeoutMs`. It waits for the writes so far, which fail after 30 s without a leader, and then for at most 2 s. It never
-   * rejects.
-   */
-  close(): Promise<void>;
+  fence(fence: Fence): Promise<void>;
 }
 
 /** Queues whose router moves every message to a topic, such as AMQP's streams. */

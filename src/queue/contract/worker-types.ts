@@ -2,28 +2,17 @@
 import type { ClientOptions, NodeEvent } from '../../main.js';
 import type {
   Declaration,
-  ExtendableDelivery,
+  Delivery,
   Message,
   PublishOptions,
   Queue,
   QueuedMessage,
-  QueueEngine,
   QueueSettings,
   QueueStats,
 } from './types.js';
 
-/** The calls for brokers, and workers. New members go into `NodeQueues`, since adding them here would break implementers. */
-export interface FullQueueEngine extends QueueEngine {
-  /**
-   * Starts a worker, which calls the handler for each message of the queue with this name. It outlasts outages, and continues with a new
-   * queue of that name if this one is deleted.
-   * @throws VarveError INVALID_ARGUMENT; UNKNOWN_QUEUE if no queue has the name; QUEUE_IN_USE if another consumer is exclusive
-   */
-  work(name: string, handler: JobHandler, options?: WorkOptions): Promise<QueueWorker>;
-}
-
 /** A delivery as a worker's handler gets it. The handler may settle it itself, for example with `reject` if a retry would be useless. */
-export interface Job extends ExtendableDelivery {
+export interface Job extends Delivery {
   /**
    * Aborts when the worker has lost the job, so that another may have it. The reason is a VarveError: TIMEOUT after the queue's
    * `ackTimeoutMs`, SESSION_EXPIRED in an outage, UNKNOWN_QUEUE if the queue was deleted, and CLOSED if the worker or its node has stopped.
@@ -122,22 +111,6 @@ export interface Queues {
    * or the folder. Stop the workers first.
    */
   close(): Promise<void>;
-}
-
-/** The queues of a node in this process: those of an application, and the calls for brokers. */
-export interface NodeQueues extends FullQueueEngine {
-  /** As `Queues.publish`. */
-  publish(queue: string | Queue | readonly Queue[], message: NewMessage, options?: JobPublishOptions): Promise<boolean>;
-  /** As `Queues.stats`. */
-  stats: Queues['stats'];
-  /** As `Queues.peek`. */
-  peek: Queues['peek'];
-  /** As `Queues.redrive`. */
-  redrive: Queues['redrive'];
-  /** As `Queues.purge`. */
-  purge: Queues['purge'] & QueueEngine['purge'];
-  /** As `Queues.delete`. */
-  delete: Queues['delete'] & QueueEngine['delete'];
 }
 
 /** What a folder and a client have in common. */

@@ -211,7 +211,7 @@ export class Client implements Requester {
   claimId(origin: RequestOrigin, isReconnection = false): Promise<void> {
     const claim = async (): Promise<void> => {
       const name = internalName('client', this.clientId);
-      const versionAtStart = this.#engine.topology.version!;
+      const versionAtStart = this.#engine.topology.version;
       // Adopt first: the earlier socket deletes what it still owns as soon as it loses the client id.
       const temporary = isReconnection ? await this.#findTemporary() : [];
       await this.#adopt(temporary, versionAtStart);
@@ -219,7 +219,7 @@ export class Client implements Requester {
         throw new JmsError('InvalidClientID', `Client: ${this.clientId} already connected`);
       // The topology's version serves as this socket's connection number. The topology still shows this socket's claim of the client id,
       // so a socket that claims the id later gets a higher number.
-      this.#remote = { id: JSON.stringify(this.#claimant), connection: this.#engine.topology.version! };
+      this.#remote = { id: JSON.stringify(this.#claimant), connection: this.#engine.topology.version };
       this.#isSuccessor = isReconnection;
       // Adopt the temporary destinations again with this socket's connection number, which is higher than `versionAtStart`. Otherwise the
       // late request of an abandoned socket on a slow node could still take them away.
@@ -469,7 +469,7 @@ export class Client implements Requester {
         if (queue === undefined) continue;
         if (isStream(queue)) throw new JmsError('InvalidDestination', 'a stream cannot be deleted over this protocol');
         this.#checkOwner(queue, part);
-        await this.#engine.whenReleased?.(queue);
+        await this.#engine.whenReleased(queue);
         const wasClaimed = this.#claims.delete(queue.id);
         await this.#delete(queue, true, origin).catch((error: unknown) => {
           if (hasCode(error, 'UNKNOWN_QUEUE')) return;
@@ -695,7 +695,7 @@ export class Client implements Requester {
   /** Takes over the temporary destinations of earlier sockets, with their messages. Fails if a later socket has taken them. */
   async #adopt(queues: readonly Queue[], version: number): Promise<void> {
     await Promise.all(
-      queues.map(async (queue) => (await this.#owner.adopt?.(queue, version)) && this.#claims.add(queue.id)),
+      queues.map(async (queue) => (await this.#owner.adopt(queue, version)) && this.#claims.add(queue.id)),
     );
   }
 
@@ -718,7 +718,7 @@ export class Client implements Requester {
       }
       if (queue.id === awaited) return false;
       awaited = queue.id;
-      await this.#engine.whenReleased?.(queue);
+      await this.#engine.whenReleased(queue);
     }
   }
 

@@ -233,12 +233,11 @@ export class Consumer {
       if (isEnlisted || delivery === undefined) continue;
       const mayBeSeen = sequence <= lastSeen || this.#seen.has(sequence);
       const isInDoubt = mayBeSeen && !isLastSeenOwn && !this.#seen.has(sequence);
-      if (isInterrupted || isInDoubt) work.push(delivery.interrupt?.() ?? delivery.release());
+      if (isInterrupted || isInDoubt) work.push(delivery.interrupt());
       else work.push(mayBeSeen ? delivery.release() : delivery.requeue());
       this.#seen.delete(sequence);
     }
-    for (const delivery of this.#parked.splice(0))
-      work.push(isInterrupted && delivery.interrupt ? delivery.interrupt() : delivery.requeue());
+    for (const delivery of this.#parked.splice(0)) work.push(isInterrupted ? delivery.interrupt() : delivery.requeue());
     work.push(...detach());
     for (const { bytes } of this.#sources.values()) this.#setup.transport.retained.release(bytes);
     this.#unseen = new SequenceMap();
@@ -255,7 +254,7 @@ export class Consumer {
     if (isStream(queue))
       throw new JmsError('InvalidDestination', 'a stream can be read only by AMQP and Kafka clients');
     const { router, client, isSuccessor } = this.#setup;
-    if (isSuccessor) await router.engine.takeOver?.(queue, client);
+    if (isSuccessor) await router.engine.takeOver(queue, client);
     if (this.isClosed || this.#sources.has(queue.id)) return;
     const bytes = this.#filterFor(queue) === undefined ? BYTES.source : BYTES.filteredSource;
     charge(this.#setup.transport.retained, bytes, RETAINED);
@@ -345,7 +344,7 @@ export class Consumer {
   async #detach(source: Source, isInterrupted = false): Promise<void> {
     const consumer = source.link?.consumer;
     source.link = undefined;
-    await (isInterrupted && consumer?.interrupt ? consumer.interrupt() : consumer?.cancel());
+    await (isInterrupted ? consumer?.interrupt() : consumer?.cancel());
   }
 
   #end({ queue, isOptional, bytes }: Source, reason: 'deleted' | 'lost'): void {
@@ -448,7 +447,7 @@ export class Consumer {
         id: message.id,
         bytes,
         redeliveries,
-        failures: queued.failures ?? redeliveries,
+        failures: queued.failures,
         delivery,
         isEnlisted: false,
       };

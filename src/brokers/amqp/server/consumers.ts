@@ -28,6 +28,9 @@ import type { Channel } from './channel.js';
 import { ReplyConsumer } from './reply-consumer.js';
 import { hasCode } from '../../../exchange/virtual-host.js';
 
+/** A queue's consumer, or a stream's, which cannot drain. */
+type Subscription = Omit<QueueConsumer, 'drain'>;
+
 /** When the node's memory is full, a channel with this many unacknowledged deliveries may not ask for more. */
 const HELD_WHEN_FULL = 100;
 
@@ -51,7 +54,7 @@ interface Consumer {
   readonly firstPrefetch: number;
   /** Only py-amqp can make this differ from `firstPrefetch`. */
   prefetch: number;
-  readonly subscription: QueueConsumer;
+  readonly subscription: Subscription;
   /** The delivery state; 'limited' means paused by the channel's prefetch limit. */
   flow: 'running' | 'stopped' | 'limited';
 }
@@ -121,7 +124,7 @@ export class Consumers {
       origin: { client: this.#channel.connection.identity, tag },
       client: ANONYMOUS_CLIENT,
     };
-    const starting: Promise<QueueConsumer> = isStream(queue)
+    const starting: Promise<Subscription> = isStream(queue)
       ? host.streams.consume(queue, request.arguments, options, (error) => this.#channel.fail(error))
       : host.engine.consume(queue, options);
     const subscription = await host.on(queue, starting).catch((error: unknown) => {
@@ -149,7 +152,7 @@ export class Consumers {
   /** Handles `basic.cancel`. The consumer's deliveries stay unacknowledged, and a standby consumer does not wait for them. */
   async cancel(tag: string): Promise<void> {
     const subscription = this.#remove(tag)?.subscription;
-    await (subscription?.handOver?.() ?? subscription?.cancel());
+    await subscription?.handOver();
   }
 
   async get(name: string, noAck: boolean): Promise<void> {
@@ -245,7 +248,7 @@ export class Consumers {
     const { isInterrupted } = this.#channel.connection;
     for (const tag of this.#consumers.keys()) {
       const { subscription } = this.#remove(tag)!;
-      this.#channel.track(isInterrupted && subscription.interrupt ? subscription.interrupt() : subscription.cancel());
+      this.#channel.track(isInterrupted ? subscription.interrupt() : subscription.cancel());
     }
     this.#apply(this.#take(0, true), isInterrupted ? 'interrupt' : 'release');
   }
@@ -424,8 +427,7 @@ export class Consumers {
   }
 
   #apply(entries: readonly Unacknowledged[], outcome: Outcome | 'interrupt'): void {
-    for (const { delivery } of entries)
-      this.#track(outcome === 'ack' ? delivery.ack() : (delivery[outcome]?.() ?? delivery.release()));
+    for (const { delivery } of entries) this.#track(delivery[outcome]());
     this.forget(entries);
   }
 
