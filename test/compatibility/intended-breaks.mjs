@@ -35,6 +35,8 @@ export const INTENDED_BREAKS = {
   ],
   DrainableConsumer: ['type queue:DrainableConsumer', 'type queue:QueueEngine.consume()<>: queue:DrainableConsumer'],
   'QueueEngine.settle': ['type queue:QueueEngine has settle', 'type queue:QueueEngine.settle'],
-  '`Job`': ['Job', 'ListedMessage', 'QueuedMessage', 'QueueOwner', 'Topology'].map((name) => `type queue:${name}{} requires`),
+  '`Job`': ['Job', 'ListedMessage', 'QueuedMessage', 'QueueOwner', 'Topology'].map(
+    (name) => `type queue:${name}{} requires`,
+  ),
   '`Log`': ['type Store.openLog()<>{} requires'],
 };
