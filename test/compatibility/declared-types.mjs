@@ -34,8 +34,9 @@ const NOT_IMPLEMENTED = new Set([
 /**
  * @param entryPoints specifier → path of its declaration file
  * @param isPinned whether the release exports a name; a type that is exported only since then is still spelled out
+ * @param withInternals whether `@internal` members are described too
  */
-export function declaredTypes(root, entryPoints, scratch, isPinned) {
+export function declaredTypes(root, entryPoints, scratch, isPinned, { withInternals = false } = {}) {
   const config = join(scratch, 'tsconfig.json');
   const typeRoots = [join(root, 'node_modules/@types')];
   const compilerOptions = { strict: true, module: 'nodenext', lib: ['es2023'], types: ['node'], typeRoots };
@@ -55,6 +56,7 @@ export function declaredTypes(root, entryPoints, scratch, isPinned) {
       checker,
       exported.filter(({ name }) => isPinned(name)),
       folders,
+      withInternals,
     );
   } finally {
     api.close();
@@ -85,7 +87,7 @@ function ancestorsOf(type) {
   return (type.isIntersectionType() ? type.getTypes() : bases).flatMap((part) => [part, ...ancestorsOf(part)]);
 }
 
-function flatten(checker, exported, folders) {
+function flatten(checker, exported, folders, withInternals) {
   const facts = new Set();
   const names = new Map(exported.toReversed().map(({ symbol, name }) => [symbol.id, name]));
   const isOurs = (symbol) =>
@@ -150,7 +152,7 @@ function flatten(checker, exported, folders) {
       const { name, declarations } = member;
       if (name === 'prototype' || name.includes('#') || INTERNAL.has(`${path}.${nameOf(member)}`)) return false;
       if (declarations.length === 0) return true;
-      if (!isOurs(member) || isInternal(member)) return false;
+      if (!isOurs(member) || (isInternal(member) && !withInternals)) return false;
       if (/^[\w:]+$/.test(path)) facts.add(`${path} has ${nameOf(member)}`);
       return true;
     });

@@ -35,7 +35,7 @@ export function replicatedShapes(root, scratch) {
     'export {};',
   ];
   writeFileSync(file, lines.join('\n'));
-  const facts = declaredTypes(root, { varve: file }, scratch, () => true);
+  const facts = declaredTypes(root, { varve: file }, scratch, () => true, { withInternals: true });
   return facts
     .filter((fact) => /^Shapes\.\S+: /.test(fact) && !fact.includes('.begin-level-'))
     .map((fact) => fact.slice('Shapes.'.length))

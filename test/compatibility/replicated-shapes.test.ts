@@ -23,6 +23,8 @@ test('no replicated command or setting has gained a field without a feature', ()
   const released = new Set(gunzipSync(readFileSync(file)).toString().split('\n'));
   const current = replicatedShapes(ROOT, scratch);
   expect(current).toContain('controller.delete-topic.topicId: string');
+  // An internal field is replicated like any other.
+  expect(current.filter((fact) => /^topology\.add.*\.since: /.test(fact))).not.toEqual([]);
 
   const added = current.filter((fact) => !released.has(fact));
   const advice =
