@@ -141,7 +141,7 @@ test('queues and sessions work through a rolling upgrade', { ...onRequest('UPGRA
   await vi.waitUntil(() => local.version === local.machine.version, 60_000);
 });
 
-test("the release's workers keep running through a rolling upgrade, after which clients join them", {
+test("the release's workers keep running through a rolling upgrade, beside a client of the new release", {
   ...onRequest('UPGRADE'),
   timeout: 600_000,
 }, async () => {
@@ -188,8 +188,11 @@ test("the release's workers keep running through a rolling upgrade, after which 
   };
   const { openQueues } = loadPackage(ROOT, 'varve/queue');
   await Promise.all(IDS.map((id) => restart(id, release)));
+  const client = await openQueues({ brokers });
+  onTestFinished(() => client.close());
+  await client.work('jobs', handlerOn('client'), { onError() {} });
+  await exercise([...IDS, 'client']);
   for (const id of IDS) {
-    await expect(openQueues({ brokers })).rejects.toMatchObject({ code: 'UNSUPPORTED_VERSION' });
     await restart(id, ROOT);
     for (const leader of IDS) {
       await vi.waitFor(() => admin.transferLeadership(SHARD_TOPIC, 0, leader), 60_000);
@@ -200,8 +203,5 @@ test("the release's workers keep running through a rolling upgrade, after which 
     () => nodes.slice(1).every(({ node }) => node.cluster.view.featureLevel === FEATURE_LEVEL),
     60_000,
   );
-  const client = await openQueues({ brokers });
-  onTestFinished(() => client.close());
-  await client.work('jobs', handlerOn('client'), { onError() {} });
   await exercise([...IDS, 'client']);
 });
