@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { freePorts } from '../../harness/free-ports.js';
 import { SMALL_STORE } from '../store/small-store.js';
-import { codeOf, keysOf, MIB, put } from '../table/tables.js';
+import { keysOf, MIB, put } from '../table/tables.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 import { buildRelease, loadPackage, ROOT } from './release.mjs';
 import { onRequest } from '../requirements.js';
@@ -50,7 +50,7 @@ test('a table works throughout a rolling upgrade', { ...onRequest('UPGRADE'), ti
   };
 
   const append = () => current.streams('events', { ordered: true }).append([{ stream: 'a', values: ['record'] }]);
-  const exercise = async (leader: number, isUpgraded = false) => {
+  const exercise = async (leader: number) => {
     await vi.waitFor(() => admin.transferLeadership('kv', 0, leader), 60_000);
     for (const [table, other] of [
       [old, current],
@@ -76,12 +76,7 @@ test('a table works throughout a rolling upgrade', { ...onRequest('UPGRADE'), ti
         expect(await table.get(keys[0], { snapshot })).toBeUndefined();
       });
     }
-    // Neither an old leader nor a new one takes an ordered append yet, and the call beside it is not refused with it.
-    if (!isUpgraded)
-      expect(await Promise.all([append(), current.put('beside', '')].map(codeOf))).toEqual([
-        'UNSUPPORTED_VERSION',
-        'ok',
-      ]);
+    await Promise.all([append(), current.put('beside', '')]);
     // This compares the replicas' answers first.
     await nodes[leader].machine('kv', 0).local.snapshot();
   };
@@ -93,8 +88,7 @@ test('a table works throughout a rolling upgrade', { ...onRequest('UPGRADE'), ti
   await restart(3, release);
   await exercise(3);
   for (const id of [1, 3]) await restart(id, ROOT);
-  await exercise(1, true);
-  await vi.waitFor(append, 60_000);
-  expect(await old.streams('events').read('a')).toMatchObject([{ value: 'record' }]);
+  await exercise(1);
+  expect(await old.streams('events').read('a')).toMatchObject(Array(4).fill({ value: 'record' }));
   expect(problems).toEqual([]);
 });
