@@ -400,8 +400,6 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
   verifiesFrom(offset: number): boolean;
   /** Changes a replicated log's options in place, except those that need a reopen (see `liveOptions`). @internal */
   reconfigure(options: LogOptions): void;
-  /** Returns whether compaction may remove transaction markers, which requires that every replica can detect a missed one. @internal */
-  mayRemoveMarkers: (() => boolean) | undefined;
   /** Set by the replica that drives this log. @internal */
   compactionLimits: CompactionLimits | undefined;
   /** Lets segments roll before `segmentBytes`, at the size that `bytes` gives at each append. @internal */

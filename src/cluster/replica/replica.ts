@@ -16,7 +16,6 @@
  * broken invariant (`ReplicaHost`).
  */
 import { VarveError } from '../../errors/errors.js';
-import { supports } from '../../conventions/features.js';
 import type { Log } from '../../log/log.js';
 import { UNKNOWN_TERM } from '../../raft/abstention.js';
 import { OtherHistoryError } from '../../raft/invariant.js';
@@ -178,7 +177,6 @@ export class Replica {
       now: host.now,
     });
     this.#raft = this.#createCore();
-    log.mayRemoveMarkers = () => supports(policy.commonLevel(), 'marker-compaction');
     log.compactionLimits = {
       mayCleanUp: () => host.mayCleanUp(this),
       keepsTombstonesFrom: () => {

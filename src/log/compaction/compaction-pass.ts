@@ -72,7 +72,6 @@ export interface CompactibleLog {
   knowsProducer(producerId: number): boolean;
   /** True if the producer and transaction state is incomplete because batches were corrupted. */
   readonly hasGaps: boolean;
-  readonly mayRemoveMarkers: boolean;
   limits(): CompactionLimits | undefined;
   /** Replaces the segments with their compacted one. @returns false if they are gone. @throws VarveError DISK_FAILED */
   swap(swap: SegmentSwap): Promise<boolean>;
@@ -183,7 +182,6 @@ export class CompactionPass {
     const damaged = segments.find((segment) => segment.damaged.length > 0);
     if (damaged !== undefined) throw damaged.corrupt(damaged.damaged[0]!.from, damaged.damaged[0]!.reason);
     const map = await this.#readKeys(segments, last.end);
-    const { mayRemoveMarkers } = log;
     const rules: CompactionRules = {
       map,
       mapEnd: this.#to,
@@ -194,7 +192,7 @@ export class CompactionPass {
         log.knowsProducer(producerId) && this.#producers.isLast(producerId, baseOffset),
       isAborted: this.#isAborted,
       pause: () => this.#pause(),
-      mayRemoveMarker: () => mayRemoveMarkers && this.#open.producerIds.size === 0,
+      mayRemoveMarker: () => this.#open.producerIds.size === 0,
     };
     for (const group of groupsOf(segments, this.#to, log.options.segmentBytes)) await this.#compactGroup(group, rules);
     if (log.history !== this.#history) throw interrupted();

@@ -17,7 +17,6 @@ import { encodeLogStart, encodeSwap, RecordType, type Swap } from '../../journal
 export class LogCompaction implements CompactibleLog {
   readonly #parts: LogParts;
   readonly #tail: BatchTail;
-  readonly #mayRemoveMarkers: () => boolean;
   readonly limits: () => CompactionLimits | undefined;
   #compactedTo: number;
   #tombstonesRemovedTo: number;
@@ -27,11 +26,9 @@ export class LogCompaction implements CompactibleLog {
     parts: LogParts,
     tail: BatchTail,
     { compactedTo = 0, tombstonesRemovedTo = 0 }: LogState,
-    mayRemoveMarkers: () => boolean,
     limits: () => CompactionLimits | undefined,
   ) {
     this.limits = limits;
-    this.#mayRemoveMarkers = mayRemoveMarkers;
     this.#parts = parts;
     this.#tail = tail;
     this.#compactedTo = compactedTo;
@@ -100,10 +97,6 @@ export class LogCompaction implements CompactibleLog {
 
   get hasGaps(): boolean {
     return this.#parts.producers.hasGaps;
-  }
-
-  get mayRemoveMarkers(): boolean {
-    return this.#mayRemoveMarkers();
   }
 
   knowsProducer(producerId: number): boolean {

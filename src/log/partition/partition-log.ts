@@ -111,7 +111,6 @@ export class PartitionLog implements Log, CommitTarget {
   readonly compaction: LogCompaction;
   onProgress: (() => void) | undefined;
   onHealth: (() => void) | undefined;
-  mayRemoveMarkers: (() => boolean) | undefined;
   compactionLimits: CompactionLimits | undefined;
   onClosed: (() => void) | undefined;
   listedForCommit = false;
@@ -178,13 +177,7 @@ export class PartitionLog implements Log, CommitTarget {
       producers,
     };
     this.#locator = new BatchLocator(segments.list, this.#tail, replicated);
-    this.compaction = new LogCompaction(
-      this.#parts,
-      this.#tail,
-      state,
-      () => !replicated || this.mayRemoveMarkers?.() === true,
-      () => this.compactionLimits,
-    );
+    this.compaction = new LogCompaction(this.#parts, this.#tail, state, () => this.compactionLimits);
     this.#health = new LogHealth(this.#parts, this.#tail, this.#locator, this.compaction, () => {
       // Wake long polls, since a repair may have restored a transaction marker and so advanced the last stable offset.
       this.#reader.wake();

@@ -64,7 +64,6 @@ class History {
   }
 
   async compact({ log }: CompactedReplica, passes = 1): Promise<void> {
-    log.mayRemoveMarkers = () => true;
     for (let pass = 0; pass < passes; pass++) {
       this.now += this.deleteRetentionMs;
       await log.compact();
@@ -117,10 +116,6 @@ test('a marker is removed deleteRetentionMs after its records, unless it is the 
   for (let i = 0; i < 20; i++) history.transaction(1, 'key', i % 2 === 0 ? 'abort' : 'commit');
   history.transaction(1, 'key', 'abort');
   const replica = await history.replica(1);
-  await replica.log.compact();
-  history.now += 5000;
-  await replica.log.compact();
-  expect(markersOf(replica.log), 'while a node is too old').toHaveLength(22);
   await history.compact(replica);
   history.now += 999;
   await replica.log.compact();
