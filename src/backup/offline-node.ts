@@ -16,7 +16,6 @@ import { encodeConfiguration, encodeLogStart } from '../cluster/wire/control-bat
 import { encodeFounding, FOUNDING_FILE, UNFINISHED_FILE } from '../cluster/wire/founding.js';
 import type { TopicSettings } from '../controller/records.js';
 import { VarveError } from '../errors/errors.js';
-import { FEATURES } from '../conventions/features.js';
 import { ControlKind, type Log } from '../log/log.js';
 import { visitStep } from '../machine/committed-records.js';
 import { runMachine } from '../machine/embedded-machine.js';
@@ -28,6 +27,9 @@ import { systemEnvironment } from '../system/environment.js';
 import type { Member } from '../raft/types.js';
 import { type LogName, openStore, type Store } from '../store/store.js';
 import { onFiles, syncDirectory } from './files.js';
+
+/** The first version of the controller's log whose snapshots have target replication factors and retired data directories. */
+const REWRITTEN_STATE_VERSION = 4;
 
 /** The store settings of a tool. The directory's owner applies its own at the next opening. */
 export const OFFLINE_SIZES = { journalFileBytes: 8 * 2 ** 20, journalMaxBytes: 128 * 2 ** 20, reserveBytes: 0 };
@@ -114,8 +116,8 @@ export class OfflineNode {
     const log = await this.#store.openLog(topic, 0, { ...internal.log, topicId });
     const running = runMachine(log, machine);
     await running.whenLeading();
-    // The new state needs the level of 'rewritten-state'. Later levels are enabled when the node runs, unless an operator holds them back.
-    await running.upgrade(Math.max(running.version, Math.min(machine.version ?? 1, FEATURES['rewritten-state'])));
+    // Later levels begin when the node runs, so that an operator can still hold them back.
+    await running.upgrade(Math.max(running.version, Math.min(machine.version ?? 1, REWRITTEN_STATE_VERSION)));
     change(machine);
     const start = running.next;
     await running.snapshot();
