@@ -64,7 +64,7 @@ export interface NodeOptions {
   readonly listen: Address;
   /**
    * The addresses that clients are told to connect to, by listener name: `varve` for the native protocol, other names for
-   * brokers. Needed where clients reach the node through a port mapping or proxy. Other nodes learn them at feature level 4.
+   * brokers. Needed where clients reach the node through a port mapping or proxy.
    * See also `Node.advertise`. Default for `varve`: this node's entry in `peers`.
    */
   readonly advertise?: Readonly<Record<string, Address>>;

@@ -15,7 +15,7 @@
  *   8       check      nothing: every replica takes a digest here (digest.ts). It changes no state, so older code may skip it
  *   9       overrule   nothing: followers restore the snapshot that is being written, since some differ. Older code may skip it
  *   10      loss       never stored: readers put it in place of the gap after an accepted loss (record/loss-gap.ts)
- *   11      change     msgpack [identity, command, time]: a command that caller-table.ts admits. It needs feature level 11
+ *   11      change     msgpack [identity, command, time]: a command that caller-table.ts admits
  *
  * Integers are big-endian. A snapshot is its parts in order, with other records between them. Put together they are the msgpack
  * array [time, version, state, sessions]; or, from `snapshotParts`, the byte 0xc1 and then msgpack values, each after its length
@@ -24,10 +24,10 @@
  * applied, the table of callers follows the sessions in either array.
  *
  * A request is the first record of a batch that a `MachineHandle` sent; the rest of that batch are its commands. Kinds 5 to 7
- * occur only in topics that have a `machine` setting, which needs feature level 4.
+ * occur only in topics that have a `machine` setting.
  *
  * Once the answers to a request that may be cut are too large, its remaining commands are skipped, and the caller sends them again. A
- * caller that cannot do so omits the last byte. The leader sets it from feature level 8.
+ * caller that cannot do so omits the last byte. Logs from below feature level 8 have it unset.
  *
  * Other kinds are skipped, so a new kind that changes the state must wait for a raised version.
  */
@@ -107,12 +107,12 @@ export function decodeCommand(bytes: Buffer, start: number, end: number): unknow
 }
 
 /** Fills in the first record of a batch that begins with `BLANK_REQUEST`. The batch needs a new CRC afterwards. */
-export function stampRequest(batch: Buffer, tag: RequestTag, mayCut: boolean): void {
+export function stampRequest(batch: Buffer, tag: RequestTag): void {
   invariant(isRequest(batch), 'a request begins with its request record');
   for (const [i, field] of tag.entries()) writeInt64(batch, REQUEST_AT + 1 + 8 * i, field);
   batch.writeUInt32BE(recordCountAt(batch, 0) - 1, REQUEST_AT + 33);
   // The value's length precedes it, as a zigzag varint.
-  if (batch[REQUEST_AT - 1] === 2 * BLANK_REQUEST.length) batch[REQUEST_AT + MAY_CUT_AT] = mayCut ? 1 : 0;
+  if (batch[REQUEST_AT - 1] === 2 * BLANK_REQUEST.length) batch[REQUEST_AT + MAY_CUT_AT] = 1;
 }
 
 /** Whether the bytes are one whole batch with a request record and at least one command. */

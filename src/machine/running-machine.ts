@@ -262,13 +262,13 @@ export class RunningMachine<Machine extends AnyStateMachine> {
   }
 
   /** Appends a batch that begins with a request record. Its bytes are changed, and not kept. @throws as `submit` @internal */
-  request(bytes: Buffer, tag: RequestTag, mayCut = true): Promise<RequestOutcome> {
+  request(bytes: Buffer, tag: RequestTag): Promise<RequestOutcome> {
     return new Promise<unknown>((resolve, reject) => {
       this.#checkRunning();
       this.#isWrittenTo = true;
       // Flush first to keep the order: the pending batch may hold the record that ends this request's session.
       this.#batcher.flush();
-      stampRequest(bytes, tag, mayCut);
+      stampRequest(bytes, tag);
       this.#submissions.add({ bytes, waiters: [{ resolve, reject }] });
     }) as Promise<RequestOutcome>;
   }

@@ -154,7 +154,7 @@ export interface Answers {
   /** The connections of a node's session that were taken over and have not ended; undefined if that session itself has ended. */
   evicted(holder: number): number[] | undefined;
   hasPendingWill(client: string): boolean;
-  /** The stamp of a session's latest connection. It needs the feature 'connection-fences'. */
+  /** The stamp of a session's latest connection. */
   connectionOf(client: string): number | undefined;
   /** The latest sequence number (stamp); 0 if no message is retained. */
   retainedStamp(): number;

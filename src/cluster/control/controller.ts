@@ -18,7 +18,7 @@ import type { ControllerState } from '../../controller/controller-state.js';
 import { isLevelCommand, levelOf } from '../../controller/command-features.js';
 import { guardInternal } from '../../controller/internal-topics.js';
 import { VarveError } from '../../errors/errors.js';
-import { type Feature, MINIMUM_LEVEL, supports } from '../../conventions/features.js';
+import { MINIMUM_LEVEL } from '../../conventions/features.js';
 import { resolveLogOptions } from '../../log/resolved-options.js';
 import type { RunningMachine } from '../../machine/running-machine.js';
 import { includes } from '../../raft/membership.js';
@@ -99,25 +99,6 @@ export class Controller {
   requireBegun(): void {
     if (!this.hasBegun)
       throw new VarveError('NOT_LEADER', `the cluster is about to begin feature level ${MINIMUM_LEVEL}: retry`);
-  }
-
-  /** The nodes, connected or not, that have not announced support for this feature to this process. */
-  nodesWithout(feature: Feature): NodeId[] {
-    const { self, hold, links } = this.#parts;
-    return [{ id: self, featureLevel: hold.announced }, ...links.values()]
-      .filter((node) => !supports(node.featureLevel, feature))
-      .map(({ id }) => id);
-  }
-
-  /**
-   * The nodes that this process has never heard from, if only they may lack the feature. Empty if all nodes have announced it.
-   * @returns undefined if a node is known to lack it
-   */
-  nodesAwaitedFor(feature: Feature): NodeId[] | undefined {
-    if (supports(this.commonLevel, feature)) return [];
-    const { self, links } = this.#parts;
-    const nodes = this.nodesWithout(feature);
-    return nodes.every((id) => id !== self && links.get(id)!.peer === undefined) ? nodes : undefined;
   }
 
   /** The highest feature level that has begun, or that every node has announced, including those that are down. */

@@ -12,7 +12,6 @@ import type { ControllerCommand } from '../../controller/commands.js';
 import { type Environment, sleep } from '../../system/environment.js';
 import { VarveError } from '../../errors/errors.js';
 import { checkInteger, checkOptionNames } from '../../errors/arguments.js';
-import type { Feature } from '../../conventions/features.js';
 import type { Member } from '../../raft/types.js';
 import { retry, timeoutError } from '../../concurrency/retry.js';
 import { type AssignReplicasReplyHeader, FrameType } from '../../rpc/protocol.js';
@@ -228,11 +227,6 @@ export class Cluster {
    */
   get commonLevel(): number {
     return this.#plane.controller.commonLevel;
-  }
-
-  /** The nodes of unknown release that keep a feature from beginning; undefined if a node is known to lack it. @internal */
-  nodesAwaitedFor(feature: Feature): number[] | undefined {
-    return this.#plane.controller.nodesAwaitedFor(feature);
   }
 
   /** Whether this node has left replication until its restart, because its disk has failed. @internal */

@@ -101,8 +101,8 @@ export interface ShardCommands {
   /** Carries, as its body, a piece of the session's next `publish`, `stage` or `move`. Index 0 begins a new message. */
   chunk(index: number): void;
   /**
-   * @param needsQueues whether to report a deleted queue; the others get the message either way. Needs the feature 'queue-workers'.
-   * @param reportsDuplicate whether to report that a queue has dropped the message for its id. Needs the feature 'queue-clients'.
+   * @param needsQueues whether to report a deleted queue; the others get the message either way.
+   * @param reportsDuplicate whether to report that a queue has dropped the message for its id.
    * @returns false if a queue was full
    */
   publish(
