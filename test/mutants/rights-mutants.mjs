@@ -193,13 +193,6 @@ const CHECKS = [
     'AMQP consumes: a bound queue',
   ],
   [
-    'policy-declarer',
-    'src/queue/declarers.ts',
-    "!supports(node.cluster.view.featureLevel, 'policy-declarers')",
-    'true',
-    'dead letters go by name: a queue',
-  ],
-  [
     'mqtt-will-exchange',
     `${MQTT}/duties.ts`,
     "access?.allows('produce', exchange) === false",

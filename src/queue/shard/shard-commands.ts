@@ -163,7 +163,6 @@ export interface ShardCommands {
     client?: RemoteClient,
   ): { delivery: number; ready: number } | null | ShardErrorCode;
   /**
-   * `answersEach` and the next two commands need the feature 'queue-workers'.
    * @returns with `answersEach`, the positions of the deliveries that the session no longer held, counted through all settlements
    */
   settle(settlements: readonly Settlement[], answersEach?: boolean): number[] | undefined;

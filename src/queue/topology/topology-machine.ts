@@ -26,7 +26,7 @@ export type TopologyCommand =
   | readonly ['add', entry: TopologyEntry]
   /** With `queue`, which needs feature level 7, the entry is removed only if it refers to that queue. */
   | readonly ['remove', key: string, ifUnused: boolean, queue?: number]
-  /** This command and the next need the feature 'connection-fences'. See `Topology.fence` and `RequestGuard`. */
+  /** For this command and the next, see `Topology.fence` and `RequestGuard`. */
   | readonly ['fence', fence: Fence]
   | readonly ['guarded', command: TopologyCommand, fence: Fence | undefined, ifId: number | undefined];
 
