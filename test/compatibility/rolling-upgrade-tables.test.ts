@@ -77,6 +77,8 @@ test('a table works throughout a rolling upgrade', { ...onRequest('UPGRADE'), ti
       });
     }
     await Promise.all([append(), current.put('beside', '')]);
+    // The clear above has deleted the record of the previous round.
+    expect(await old.streams('events').read('a')).toMatchObject([{ value: 'record' }]);
     // This compares the replicas' answers first.
     await nodes[leader].machine('kv', 0).local.snapshot();
   };
@@ -89,6 +91,5 @@ test('a table works throughout a rolling upgrade', { ...onRequest('UPGRADE'), ti
   await exercise(3);
   for (const id of [1, 3]) await restart(id, ROOT);
   await exercise(1);
-  expect(await old.streams('events').read('a')).toMatchObject(Array(4).fill({ value: 'record' }));
   expect(problems).toEqual([]);
 });
