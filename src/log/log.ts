@@ -489,7 +489,7 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
    *   appended), DISK_FAILED, LOG_TRUNCATED, CLOSED
    */
   append(records: readonly RecordInput[], options?: LogAppendOptions): Promise<AppendedRange>;
-  /** Syncs everything accepted so far, whatever the flush mode. @throws VarveError DISK_FAILED, CLOSED */
+  /** Syncs everything accepted so far, whatever the flush mode. @throws VarveError DISK_FULL if appends wait for space; DISK_FAILED, CLOSED */
   flush(): Promise<void>;
   /**
    * Rolls the active segment and compacts the log now, keeping each key's last record below the high watermark. Waits for any

@@ -47,7 +47,7 @@ interface Waiter {
 
 export class EmbeddedAppends {
   /** The appends that were not stored within their call, since they were throttled or compressed. */
-  readonly delayed = new PendingCalls();
+  readonly #delayed = new PendingCalls();
   readonly #parts: EmbeddedAppendsParts;
   readonly #flush: FlushMode;
   readonly #compacted: boolean;
@@ -84,21 +84,27 @@ export class EmbeddedAppends {
       );
     });
     // The caller gets a promise of its own, so that a failure which nobody awaits is still reported.
-    return isDelayed ? this.delayed.track(appended).then() : appended;
+    return isDelayed ? this.#delayed.track(appended).then() : appended;
+  }
+
+  /** Refuses further appends, and waits as `whenStored` does. */
+  finish(): Promise<boolean> | undefined {
+    this.#isClosing = true;
+    return this.whenStored();
   }
 
   /**
-   * Refuses further appends, and waits for the delayed ones. It gives up on a full disk, where they could wait for ever.
+   * Waits for the delayed appends. It gives up on a full disk, where they could wait for ever, and then resolves to false.
    * @returns undefined if there are none
    */
-  finish(): Promise<void> | undefined {
-    this.#isClosing = true;
-    return this.delayed.size === 0 ? undefined : this.#whileRoom(this.delayed.settled().then(() => true));
+  whenStored(): Promise<boolean> | undefined {
+    return this.#delayed.size === 0 ? undefined : this.#whileRoom(this.#delayed.settled().then(() => true));
   }
 
-  async #whileRoom(finished: Promise<true>): Promise<void> {
+  async #whileRoom(finished: Promise<true>): Promise<boolean> {
     const { environment, isDiskFull } = this.#parts;
-    while (!(await within(environment, FULL_DISK_POLL_MS, finished)) && !isDiskFull());
+    while (!(await within(environment, FULL_DISK_POLL_MS, finished))) if (isDiskFull()) return false;
+    return true;
   }
 
   async #encode(

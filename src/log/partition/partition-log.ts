@@ -610,8 +610,14 @@ export class PartitionLog implements Log, CommitTarget {
 
   async flush(): Promise<void> {
     this.#gate.checkAccepting();
-    if (this.#embedded.delayed.size > 0) await this.#embedded.delayed.settled();
+    const appending = this.#embedded.whenStored();
+    const hasAll = appending === undefined || (await appending);
     await this.#journal.flush();
+    if (!hasAll)
+      throw new VarveError(
+        'DISK_FULL',
+        `${this.name}: some appends still wait for disk space: free some, and flush again`,
+      );
   }
 
   compact(): Promise<CompactionReport> {
@@ -654,7 +660,7 @@ export class PartitionLog implements Log, CommitTarget {
   // ---- for the store ----
 
   /** The first step of closing: see `EmbeddedAppends.finish`. */
-  finishAppends(): Promise<void> | undefined {
+  finishAppends(): Promise<unknown> | undefined {
     return this.#embedded.finish();
   }
 
