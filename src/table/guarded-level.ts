@@ -83,6 +83,9 @@ export function operationsAtCall<Operations>(db: Level, operations: Operations, 
 
 function guardedClass(Base: new (...given: Any[]) => Level): unknown {
   return class extends Base {
+    /** A `close` that waits for the deferred calls. The calls after it wait for it. */
+    #closing: Promise<unknown> | undefined;
+
     override keyEncoding(encoding?: Any): Any {
       return guardedEncoding(super.keyEncoding(encoding));
     }
@@ -140,11 +143,23 @@ function guardedClass(Base: new (...given: Any[]) => Level): unknown {
     }
 
     override deferAsync<T>(call: () => Promise<T>, options?: Any): Promise<T> {
-      return this.#deferred.track(super.deferAsync(call, options));
+      return this.#closing?.then(call) ?? this.#deferred.track(super.deferAsync(call, options));
+    }
+
+    override open(options?: Any): Promise<void> {
+      if (this.#closing === undefined || options?.passive) return super.open(options);
+      return this.#closing.then(() => this.open(options));
     }
 
     override close(): Promise<void> {
-      return this.#deferred.size === 0 ? super.close() : this.#deferred.settled().then(() => super.close());
+      if (this.#closing !== undefined) return this.#closing.then(() => this.close());
+      if (this.#deferred.size === 0) return super.close();
+      // The deferred calls need the opening, which level would begin only later, and then behind this call.
+      if (this.status === 'opening') super.open().catch(() => {});
+      const closed = this.#deferred.settled().then(() => super.close());
+      const end = (): void => (this.#closing = undefined);
+      this.#closing = closed.then(end, end);
+      return closed;
     }
 
     _sublevel(name: string, options: object): Level {

@@ -97,3 +97,15 @@ test('a hook and a listener get the values of such calls, not their bytes', asyn
   await put;
   expect(seen).toEqual([1, 1]);
 });
+
+test('a close that waits for the opening refuses later writes, and a later open follows it', async () => {
+  const table = new Table({ directory: temporaryDirectory() });
+  const calls = [table.put('early', 'x'), table.close(), table.put('late', 'x'), table.open(), table.put('again', 'x')];
+  const results = await Promise.allSettled(calls);
+  expect(results.map(({ reason }) => reason?.code)).toEqual([
+    ...[undefined, undefined, 'LEVEL_DATABASE_NOT_OPEN'],
+    ...[undefined, undefined],
+  ]);
+  expect(await table.keys().all()).toEqual(['again', 'early']);
+  await table.close();
+});
