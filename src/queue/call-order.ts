@@ -32,6 +32,8 @@ interface Lane {
  * | 'adds'    | begun                         | it goes to that queue                                         |
  * | 'removes' | begun                         | it is refused                                                 |
  * | 'moves'   | ended, since it takes steps   | it is refused                                                 |
+ *
+ * A move learns its targets only from its messages, so it begins after the earlier calls for every queue.
  */
 type Kind = 'adds' | 'removes' | 'moves';
 
@@ -112,7 +114,8 @@ export class CallOrder {
     find: () => Promise<Found>,
     call: (found: Found) => Promise<T>,
   ): Promise<T> {
-    const begun = Promise.all(names.map((name) => this.#laneOf(name).waiting))
+    const earlier = kind === 'moves' ? this.pending.settled() : undefined;
+    const begun = Promise.all([earlier, ...names.map((name) => this.#laneOf(name).waiting)])
       .then(find)
       .then((found) => ({ result: call(found) }));
     const ended = begun.then(({ result }) => result);

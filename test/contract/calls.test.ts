@@ -118,6 +118,16 @@ describe('writes keep call order', () => {
     }),
   );
 
+  test.each(QUEUES)('%s: a redrive waits for the deletion and declaration of its target', (_, row) =>
+    withHandle(row, async (handle) => {
+      const { queues } = handle;
+      await Promise.all([handle.ready(), queues.declare('dead'), queues.publish('dead', { body: 'back' })]);
+      const earlier = [queues.purge('jobs'), handle.recreate(), handle.recreate()];
+      expect(await Promise.all([queues.redrive('dead', { to: 'jobs' }), ...earlier])).toContain(1);
+      expect(await closeAndRead(handle)).toEqual(['back']);
+    }),
+  );
+
   test.each(IN_CLUSTER)('%s: through an outage and the election after it', (_, row) =>
     withHandle(row, async (handle, cluster) => {
       await warm(handle);

@@ -140,7 +140,13 @@ class QueueClient implements Queues {
     const { to = null, limit: maxCount = Infinity } = options;
     const link = this.#link;
     const target = targetOf(queue);
-    return this.#writerOf(target[0]).remove(target, async (pin) => {
+    const writer = this.#writerOf(target[0]);
+    // Any queue may be a target, and an earlier purge or deletion of it must not meet the moved messages.
+    const others = [...this.#writers.values()].filter((each) => each !== writer && each.sending !== undefined);
+    const earlier = Promise.all(others.map((each) => each.whenAnswered()));
+    earlier.catch(() => {});
+    return writer.remove(target, async (pin) => {
+      await earlier;
       // Every round names the queue by its id, so that none goes on with a new queue of that name.
       const source = pin(await link.call<'find'>(['find', target[0]]));
       // Only the messages that are ready now are moved: any that fail again return to the tail, which could go on for ever.

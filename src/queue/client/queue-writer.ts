@@ -100,6 +100,11 @@ export class QueueWriter {
     });
   }
 
+  /** Resolves when the writes so far have their results. @throws VarveError TIMEOUT if one of them has had no answer */
+  whenAnswered(): Promise<void> {
+    return this.#change(async () => {});
+  }
+
   #change<T>(change: () => Promise<T>): Promise<T> {
     return this.#add((resolve, reject) => ({ run: () => change().then(resolve), reject }));
   }
