@@ -2,7 +2,8 @@
  * A consumer on this node. Besides its prefetch, credit limits what the shard assigns to it: more is granted only as deliveries
  * are handed on, so a consumer without a prefetch, or a paused one, cannot draw a whole backlog into memory.
  */
-import { type AbortOptions, unlessAborted } from '../main.js';
+import { corruptedDelivery } from './contract/corrupted-messages.js';
+import { type AbortOptions, unlessAborted, type VarveError } from '../main.js';
 import { callSafely, isThenable } from '../diagnostics/callback-errors.js';
 import { check, integer } from '../errors/arguments.js';
 import type { SessionWait } from './lost-connections.js';
@@ -36,6 +37,8 @@ export class LocalConsumer implements QueueConsumer, Receiver, CopyHolder {
   #copies: Map<HeldDelivery, Buffer> | undefined;
   /** The function that `resume` calls to restart deliveries. Set if the paused consumer returned its messages and has no `onYield`. */
   #reclaim: (() => Promise<void>) | undefined;
+  /** The deliveries that are corrupted beyond repair. They are held until the consumer stops, so that the others can pass them. */
+  readonly #corrupted: number[] = [];
   #prefetch: number;
   #limit = CREDITS;
   #lastSeen = 0;
@@ -122,6 +125,12 @@ export class LocalConsumer implements QueueConsumer, Receiver, CopyHolder {
     WaitingCopies.of(this.#session.lifetime).hold(this, copy);
   }
 
+  receiveCorrupted(number: number, error: VarveError): void {
+    if (number <= this.#yieldedUpTo) return;
+    this.#corrupted.push(number);
+    this.#session.onError(corruptedDelivery(this.queue.name, error));
+  }
+
   giveBack(): void {
     if (this.#isPaused) this.#yield(this.#onYield ?? ((reclaim) => (this.#reclaim = reclaim)));
   }
@@ -178,7 +187,13 @@ export class LocalConsumer implements QueueConsumer, Receiver, CopyHolder {
       .then((notice) => (notice > 0 ? this.#onDeleted(notice) : undefined))
       // Ignore the failure: if the session fails, its consumers are cancelled with it.
       .catch(() => {});
+    this.#returnCorrupted();
     return this.#cancelling;
+  }
+
+  /** Nobody else could settle them, and a purge leaves deliveries alone. */
+  #returnCorrupted(): void {
+    for (const number of this.#corrupted.splice(0)) void this.#session.settle('unseen', number, false, true);
   }
 
   drain(options?: AbortOptions): Promise<void> {
@@ -190,6 +205,7 @@ export class LocalConsumer implements QueueConsumer, Receiver, CopyHolder {
     const session = this.#session;
     this.#allSettled = new Signal();
     if (this.#ended === undefined) this.#yield(() => {});
+    this.#returnCorrupted();
     const isAnswering = await this.#whenNothingIsHeld();
     const cancelled = this.cancel();
     if (isAnswering) await session.lifetime.within(DRAIN_SILENCE_MS.allSettled, cancelled);

@@ -8,10 +8,11 @@
  * therefore begins a round only after its last one is complete.
  *
  * Each queue's dead letters move independently, so an unavailable target holds up only the queues that send to it. No
- * single letter holds up its queue: one without a target or room waits apart (waiting-letters.ts), and one that cannot
- * be processed is set aside.
+ * single letter holds up its queue: one without a target or room, or corrupted beyond repair, waits apart
+ * (waiting-letters.ts), and one that cannot be processed is set aside.
  */
 import { inspect } from 'node:util';
+import { corruptedLetter, corruptedOrphan } from './contract/corrupted-messages.js';
 import {
   BatchBuilder,
   type Node,
@@ -56,6 +57,8 @@ const MIN_SHARE = 16;
 const SLOW_MS = 100;
 /** The retry delay after a failure that was not caused by an election. */
 const RETRY_MS = 1000;
+/** The same after a corrupted dead letter of a deleted queue. Each attempt reports it, and writes to the log. */
+const CORRUPTED_RETRY_MS = 60_000;
 /** How long to wait for a missing router: a starting node registers its routers just after the engine has opened. */
 const ROUTER_MS = 500;
 /** How long a failing router is retried; longer for an unknown topic, which this node may not have learned of yet. */
@@ -104,6 +107,12 @@ type Producer = Omit<Round, 'last'>;
 interface Routed {
   readonly tag: LetterTag;
   readonly letter: DeadLetter;
+}
+
+/** A dead letter that is corrupted beyond repair. */
+interface Corrupted {
+  readonly number: number;
+  readonly error: VarveError;
 }
 
 interface Batch {
@@ -182,11 +191,13 @@ export class LetterMover {
    */
   async routable(queue: Queue, waiting: readonly MessageRef[], room: TargetRoom, running: Running): Promise<number[]> {
     const letters = waiting.map(storedLetter);
-    const pieces = await running.readBodies(letters.flatMap((each) => each.pieces));
+    const bodies = await this.#read(letters, running);
     const numbers: number[] = [];
-    for (const stored of letters) {
+    for (const [i, stored] of letters.entries()) {
       await this.#pacer.pace(LETTER_STEPS);
-      const letter = takeLetter(queue, stored, pieces);
+      const pieces = bodies[i]!;
+      if (pieces instanceof VarveError) continue;
+      const letter = decodeLetter(queue, stored, pieces);
       try {
         const route = await (await this.#routerOf(queue))(letter);
         if (this.#hasNoTarget(route) || (waitsForRoom(route) && !(await room.take(route.queues, route.message))))
@@ -197,6 +208,13 @@ export class LetterMover {
       numbers.push(stored.number);
     }
     return numbers;
+  }
+
+  #read(letters: readonly StoredLetter[], running: Running): Promise<(Buffer[] | VarveError)[]> {
+    return this.#shard.reader.readApart(
+      running,
+      letters.map(({ pieces }) => pieces),
+    );
   }
 
   async #attempt(move: PendingMove, running: Running): Promise<void> {
@@ -215,26 +233,34 @@ export class LetterMover {
       const failures = this.#failures.get(id) ?? 0;
       this.#failures.set(id, failures + 1);
       if (!isRecoverable(error)) onError(error as Error);
-      void (isRecoverable(error) ? lifetime.pause(failures) : lifetime.wait(RETRY_MS)).then(release);
+      const retryMs = this.#shard.reader.isBeyondRepair(error) ? CORRUPTED_RETRY_MS : RETRY_MS;
+      void (isRecoverable(error) ? lifetime.pause(failures) : lifetime.wait(retryMs)).then(release);
     }
   }
 
   /** Moves a queue's leading dead letters to their targets; all of the given ones if they belong to a pending partition append. */
   async #move({ queue, letters, round: sealed, shardFloor }: PendingMove, running: Running): Promise<void> {
-    const pieces = await running.readBodies(letters.flatMap((each) => each.pieces));
+    const bodies = await this.#read(letters, running);
     const first = letters[0]!.number;
     let last = first;
     const moves: (() => Promise<unknown>)[] = [];
     const batches = new Map<Partition, Batch>();
     const unroutable: Routed[] = [];
     const failed: Routed[] = [];
+    const corrupted: Corrupted[] = [];
     const room = this.newRoom();
     let failure: unknown;
     let copies = 0;
-    for (const stored of letters) {
+    for (const [i, stored] of letters.entries()) {
       if (sealed === undefined && copies >= MOVE_COPIES) break;
       await this.#pacer.pace(LETTER_STEPS);
-      const letter = takeLetter(queue, stored, pieces);
+      const pieces = bodies[i]!;
+      if (pieces instanceof VarveError) {
+        corrupted.push({ number: stored.number, error: pieces });
+        last = stored.number;
+        continue;
+      }
+      const letter = decodeLetter(queue, stored, pieces);
       const routed: Routed = { tag: [queue.id, stored.number, first, shardFloor], letter };
       const router = await this.#routerOf(queue);
       try {
@@ -276,7 +302,7 @@ export class LetterMover {
       for (const [partition, batch] of batches) moves.push(() => this.#append(partition, batch, round));
     }
     await Promise.all(moves.map((move) => move()));
-    await this.#finish(queue, last, unroutable, running);
+    await this.#finish(queue, last, unroutable, corrupted, running);
     if (producer !== undefined && producer.producerEpoch < MAX_EPOCH) {
       this.#producers.push({ ...producer, producerEpoch: producer.producerEpoch + 1 });
     }
@@ -295,21 +321,34 @@ export class LetterMover {
   }
 
   /** Removes the dead letters up to number `last` from the outbox. */
-  async #finish(queue: Queue, last: number, unroutable: readonly Routed[], running: Running): Promise<void> {
+  async #finish(
+    queue: Queue,
+    last: number,
+    unroutable: readonly Routed[],
+    corrupted: readonly Corrupted[],
+    running: Running,
+  ): Promise<void> {
     const { session } = this.#shard;
-    if (unroutable.length > 0 && running.machine.state.queues.has(queue.id)) {
-      const what = `dead letters of queue ${JSON.stringify(queue.name)} are waiting for a target`;
-      const error = new VarveError('UNKNOWN_QUEUE', `${what}: declare or bind it, make room in it, or purge the queue`);
-      await session.submit<'defer'>(['defer', queue.id, last, unroutable.map(({ tag }) => tag[1])]);
-      const history = this.#historyOf(queue);
-      const now = this.#options.lifetime.environment.monotonic();
-      if (now - (history.reportedAt ?? -Infinity) < REPORT_MS) return;
-      history.reportedAt = now;
-      return this.#options.onError(error);
-    }
-    if (unroutable.length > 0)
+    const { lifetime, onError } = this.#options;
+    const hasQueue = running.machine.state.queues.has(queue.id);
+    if (unroutable.length > 0 && !hasQueue)
       await this.#setAside(unroutable, new Error('they have no target, and their queue is gone'));
-    await session.submit<'moved'>(['moved', queue.id, last]);
+    const waiting = [
+      ...(hasQueue ? unroutable.map(({ tag }) => tag[1]) : []),
+      ...corrupted.map(({ number }) => number),
+    ];
+    if (waiting.length === 0) return void (await session.submit<'moved'>(['moved', queue.id, last]));
+    await session.submit<'defer'>(['defer', queue.id, last, waiting]);
+    const cause = corrupted[0]?.error;
+    // Without its queue, a deferred letter returns to the end of the outbox. The error makes the next attempt wait.
+    if (cause !== undefined && !hasQueue) throw corruptedOrphan(queue.name, cause);
+    if (cause !== undefined) return onError(corruptedLetter(queue.name, cause));
+    const history = this.#historyOf(queue);
+    const now = lifetime.environment.monotonic();
+    if (now - (history.reportedAt ?? -Infinity) < REPORT_MS) return;
+    history.reportedAt = now;
+    const what = `dead letters of queue ${JSON.stringify(queue.name)} are waiting for a target`;
+    onError(new VarveError('UNKNOWN_QUEUE', `${what}: declare or bind it, make room in it, or purge the queue`));
   }
 
   async #routerOf(queue: Queue): Promise<DeadLetterRouter> {
@@ -460,10 +499,9 @@ function storedLetter(message: MessageRef): StoredLetter {
   return { number: message.seq, reason: reasonOf(message), hasDetail: hasDetail(message), pieces: piecesOf(message) };
 }
 
-/** @param pieces a list that starts with this dead letter's pieces, which are removed from it */
-function takeLetter(queue: Queue, letter: StoredLetter, pieces: Buffer[]): DeadLetter {
+function decodeLetter(queue: Queue, letter: StoredLetter, pieces: readonly Buffer[]): DeadLetter {
   const { reason } = letter;
-  const own = pieces.splice(0, letter.pieces.length);
+  const own = [...pieces];
   const detail = letter.hasDetail && { deadLetterDetail: own.shift()!.toString() };
   const { ttlMs, delayMs, deadLetterDetail: _earlier, ...stored } = decodeMessage(Buffer.concat(own));
   return { queue, reason, message: { ...stored, deadLetterQueue: queue.name, deadLetterReason: reason, ...detail } };

@@ -3,10 +3,11 @@
  * copies only when that frees enough space. On low disks it copies whatever frees even part of a segment, since
  * publishers are waiting.
  */
-import type { Node, RunningMachine } from '../main.js';
+import { corruptedAtLogStart } from './contract/corrupted-messages.js';
+import { type Node, type RunningMachine, VarveError } from '../main.js';
 import type { Lifetime } from './contract/waiting.js';
 import type { DiskAlarm } from './disk-alarm.js';
-import { type CopyRound, distinctBytes, liveBytes, oldestPieces } from './shard/log-space.js';
+import { type CopyRound, distinctBytes, liveBytes, oldestPieces, queueNameAt } from './shard/log-space.js';
 import type { ShardMachine } from './shard/shard-machine.js';
 import { SHARD_TOPIC } from './shard-reader.js';
 import type { Shard } from './shards.js';
@@ -15,6 +16,8 @@ import type { Shard } from './shards.js';
 const NOISE = 1 / 256;
 /** Logs roll early on a low disk, so a shard that has lost most of its messages frees space with much less than a segment. */
 const EMPTIED_BYTES = 2 * 1024 * 1024;
+/** While a corrupted message pins the log: how often to check whether it is gone, and how often to report it. */
+const PINNED_MS = { check: 1000, report: 600_000 };
 
 export interface ReclaimerOptions {
   readonly node: Node;
@@ -32,6 +35,8 @@ export class LogReclaimer {
   #counted = { live: -Infinity, distinct: 0 };
   /** The total bytes written to the log at the reclaimer's last snapshot. */
   #snapshotAt = 0;
+  /** The piece that was last found corrupted beyond repair, and when that was reported. */
+  #corrupted: { readonly offset: number; readonly reportedAt: number } | undefined;
 
   constructor(shard: Shard, options: ReclaimerOptions) {
     this.#shard = shard;
@@ -80,8 +85,22 @@ export class LogReclaimer {
   }
 
   async #copy({ offsets, upTo }: CopyRound, running: Running): Promise<void> {
-    const { alarm } = this.#options;
-    const pieces = await running.readBodies(offsets);
+    const { alarm, lifetime } = this.#options;
+    const now = lifetime.environment.monotonic();
+    const known = this.#corrupted;
+    if (known !== undefined && offsets.includes(known.offset) && now - known.reportedAt < PINNED_MS.report)
+      return lifetime.wait(PINNED_MS.check);
+    const read = await this.#shard.reader.readApart(
+      running,
+      offsets.map((offset) => [offset]),
+    );
+    const pieces = read.map((each, i) => {
+      if (!(each instanceof VarveError)) return each[0]!;
+      // The log cannot be trimmed beyond this piece, so copying the others would only make it grow.
+      this.#corrupted = { offset: offsets[i]!, reportedAt: now };
+      const queue = queueNameAt(running.machine.state, offsets[i]!);
+      throw queue === undefined ? each : corruptedAtLogStart(queue, each);
+    });
     const { session, index } = this.#shard;
     const copies = offsets.map((offset, i) => session.submit<'copy'>(['copy', offset], pieces[i]));
     await Promise.all([...copies, session.submit<'relocate'>(upTo === undefined ? ['relocate'] : ['relocate', upTo])]);

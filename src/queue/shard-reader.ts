@@ -112,6 +112,30 @@ export class ShardReader {
     return this.#node.cluster.view.topic(SHARD_TOPIC)?.partitions[this.#index]?.replicas.length === 1;
   }
 
+  /**
+   * Reads messages on the leader, so that one which is corrupted beyond repair does not fail the others.
+   * @param messages the offsets of each message's pieces
+   * @returns for each message its pieces, or the error
+   */
+  async readApart(
+    leader: Pick<RunningMachine<ShardMachine>, 'readBodies'>,
+    messages: readonly (readonly number[])[],
+  ): Promise<(Buffer[] | VarveError)[]> {
+    const ifBeyondRepair = (error: unknown): VarveError => {
+      if (this.isBeyondRepair(error)) return error;
+      throw error;
+    };
+    const pieces = await leader.readBodies(messages.flat()).catch(ifBeyondRepair);
+    const results: (Buffer[] | VarveError)[] = [];
+    let at = 0;
+    for (const offsets of messages) {
+      if (pieces instanceof VarveError) results.push(await leader.readBodies(offsets).catch(ifBeyondRepair));
+      else results.push(pieces.slice(at, at + offsets.length));
+      at += offsets.length;
+    }
+    return results;
+  }
+
   /** Whether a result of `read` came from another node, and so takes memory. */
   areCopies(messages: object): messages is Buffer[] {
     return this.#copied.has(messages);

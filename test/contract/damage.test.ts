@@ -1,7 +1,7 @@
 /** Damage that nothing can repair fails the opening or the call, with the file and what to do. A new handle needs only a row. */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import { Node, openStore, runMachine } from '../../src/main.js';
 import { openQueues, queueMachines } from '../../src/queue/main.js';
 import { Table } from '../../src/table/main.js';
@@ -205,4 +205,126 @@ describe('a queue folder', () => {
     expectToExplain(error, damaged);
     expect(error.message).toContain(directory);
   });
+});
+
+describe('a corrupted job on a single node', () => {
+  const FIRST_PIECES = 5 * 1024 * 1024;
+
+  /** Runs a scenario on a node whose queue "old" has the jobs "before", a corrupted one, and "after". */
+  async function withCorruptedJob(scenario, { settings = {}, body = 'BAD-JOB', machines = {} } = {}) {
+    const directory = temporaryDirectory();
+    const failures: Error[] = [];
+    const run = async (action) => {
+      await using node = await startNode(directory, queueMachines(machines));
+      const queues = await openQueues(node, { shards: 1, onError: (error) => failures.push(error) });
+      await action(queues, node).finally(() => queues.close());
+    };
+    await run(async (queues, node) => {
+      for (const name of ['dead', 'mail']) await queues.declare(name);
+      await queues.declare('old', settings);
+      for (const each of ['before', body, 'after']) await queues.publish('old', { body: each });
+      await node.machine('__queue_shards', 0).local.snapshot();
+    });
+    const damaged = damage(directory, 'BAD-JOB');
+    const expectReport = (error, effect: string): void => {
+      expectToExplain(error, damaged);
+      expect(error.message).toMatch(new RegExp(`"old".*${effect}`));
+    };
+    await run((queues, node) => scenario({ queues, node, failures, expectReport }));
+  }
+
+  const bodiesOf = async (queues, name: string) =>
+    (await queues.peek(name, 10)).map(({ message }) => `${message.body}`);
+
+  test.each([
+    ['its only piece', 'BAD-JOB'],
+    ['a piece that does not fit the first response', `${'x'.repeat(FIRST_PIECES)}BAD-JOB`],
+  ])("with damage in %s is reported to a client's worker, whose other jobs run", (_, body) =>
+    withCorruptedJob(
+      async ({ node, expectReport }) => {
+        const [bodies, reports] = [[], []];
+        const onEvent = ({ details }) => reports.push({ code: 'CORRUPT_LOG', message: details.message });
+        const client = await openQueues({ brokers: [`127.0.0.1:${node.port}`], onEvent });
+        try {
+          await client.work('old', ({ message }) => void bodies.push(`${message.body}`), { concurrency: 2 });
+          await expect.poll(() => bodies, { timeout: 10_000 }).toEqual(['before', 'after']);
+          await expect.poll(() => client.stats('old')).toMatchObject({ ready: 0, unacknowledged: 1 });
+          expectReport(reports.at(-1), 'stays unacknowledged');
+        } finally {
+          await client.close();
+        }
+      },
+      { body },
+    ),
+  );
+
+  test.each(['node', 'client'])('returns to its queue when the worker of a %s stops, so a purge removes it', (place) =>
+    withCorruptedJob(async ({ queues: own, node }) => {
+      const queues = place === 'node' ? own : await openQueues({ brokers: [`127.0.0.1:${node.port}`], onEvent() {} });
+      try {
+        // This worker keeps the session alive, whose end would return the job too.
+        await queues.work('mail', () => {});
+        const worker = await queues.work('old', () => {}, { concurrency: 2 });
+        await expect
+          .poll(() => queues.stats('old'), { timeout: 10_000 })
+          .toMatchObject({ ready: 0, unacknowledged: 1 });
+        await worker.stop();
+        expect(await queues.purge('old')).toBe(1);
+      } finally {
+        await queues.close();
+      }
+    }),
+  );
+
+  test("does not hold up a consumer's drain, and fails a get instead of passing for an empty queue", () =>
+    withCorruptedJob(async ({ queues, expectReport }) => {
+      const queue = queues.topology.queue('old');
+      const consumer = await queues.consume(queue, { onDelivery: (delivery) => void delivery.ack() });
+      await expect.poll(() => queues.stats('old'), { timeout: 10_000 }).toMatchObject({ ready: 0, unacknowledged: 1 });
+      await consumer.drain();
+      expectReport(await queues.get(queue).catch((error) => error), 'next message is corrupted');
+      expect(await queues.stats('old')).toMatchObject({ ready: 1, unacknowledged: 0 });
+    }));
+
+  const DYING = { settings: { deadLetter: { queue: 'dead' } } };
+  /** Makes dead letters of all three jobs, which reads none of them. */
+  const expire = (queues) => queues.adjust(({ name }) => (name === 'old' ? { maxLength: 0 } : undefined));
+
+  test('waits apart as a dead letter, while the others are moved, and a purge removes it', () =>
+    withCorruptedJob(async ({ queues, failures, expectReport }) => {
+      expire(queues);
+      await expect.poll(() => bodiesOf(queues, 'dead'), { timeout: 10_000 }).toEqual(['before', 'after']);
+      await expect.poll(() => failures).toHaveLength(1);
+      expectReport(failures[0], 'dead letter.*purge');
+      expect(await queues.purge('old')).toBe(1);
+    }, DYING));
+
+  test('is still kept and reported as a dead letter if its queue is deleted under the move', () =>
+    withCorruptedJob(async ({ queues, node, failures, expectReport }) => {
+      const { local } = node.machine('__queue_shards', 0);
+      const read = local.readBodies.bind(local);
+      vi.spyOn(local, 'readBodies').mockImplementationOnce((offsets) => queues.delete('old').then(() => read(offsets)));
+      expire(queues);
+      await expect.poll(() => failures, { timeout: 10_000 }).toHaveLength(1);
+      expectReport(failures[0], 'cannot be moved');
+      expect(await bodiesOf(queues, 'dead')).toEqual(['before', 'after']);
+      expect(local.machine.state.outbox.length).toBe(1);
+    }, DYING));
+
+  test('keeps the log from being trimmed, which is reported once, until its queue is purged', () =>
+    withCorruptedJob(
+      async ({ queues, node, failures, expectReport }) => {
+        const { machine } = node.machine('__queue_shards', 0).local;
+        await queues.publish('dead', { body: 'intact' });
+        for (let i = 0; i < 40; i++)
+          await Promise.all([queues.publish('mail', { body: Buffer.alloc(16_384) }), queues.purge('mail')]);
+        await expect.poll(() => failures.length, { timeout: 10_000 }).toBeGreaterThan(0);
+        expectReport(failures[0], 'not trimmed.*purge');
+        expect(await queues.purge('old')).toBe(3);
+        await expect.poll(() => machine.space.spanOf(machine.state), { timeout: 10_000 }).toBeLessThan(65_536);
+        expect(await bodiesOf(queues, 'dead')).toEqual(['intact']);
+        expect(failures).toHaveLength(1);
+      },
+      { machines: { reclaimBytes: 65_536 } },
+    ));
 });

@@ -13,6 +13,8 @@ export interface ConsumerCalls {
 export class ClientConsumer implements Subscription {
   readonly queue: Queue;
   readonly listener: JobListener;
+  /** The numbers of the deliveries that are corrupted beyond repair. They are held until the consumer is cancelled. */
+  readonly corrupted: number[] = [];
   readonly #lifetime: Lifetime;
   readonly #calls: ConsumerCalls;
   /** Deliveries that no handler has got yet. */

@@ -2,6 +2,7 @@
  * A client's worker session on one shard (shard/worker-sessions.ts). All its workers of that shard's queues share one long poll, which also
  * renews the lease. Deliveries are pulled by number, so a change of leader neither repeats nor skips one.
  */
+import { corruptedDelivery } from '../contract/corrupted-messages.js';
 import { AttemptLimit } from '../../concurrency/backoff.js';
 import { PendingCalls } from '../../concurrency/closing.js';
 import { VarveError } from '../../main.js';
@@ -139,8 +140,11 @@ export class ClientSession implements DeliveryHost {
   }
 
   async #cancel(id: number, lastSeen: number): Promise<void> {
+    const corrupted = this.#consumers.get(id)?.corrupted ?? [];
     this.#consumers.delete(id);
     await this.#tell<'cancel'>(['cancel', this.#name, id, lastSeen]);
+    // Nobody else could settle them, and a purge leaves deliveries alone.
+    if (corrupted.length > 0) await Promise.all(corrupted.map((number) => this.settle('unseen', number)));
     if (this.#consumers.size === 0) await this.close();
   }
 
@@ -202,13 +206,22 @@ export class ClientSession implements DeliveryHost {
     );
   }
 
-  /** Adds the remaining pieces of a large message to its delivery. @returns false if the session no longer holds it */
-  async #readRest([number, , , , , , pieceCount, pieces]: SentDelivery, options: CallOptions): Promise<boolean> {
-    while (pieces.length < pieceCount) {
-      const more = await this.#link.call<'read'>(['read', this.#name, number, pieces.length], options);
-      if (more === null) return false;
-      pieces.push(...more);
+  /** Adds the remaining pieces of a message to its delivery. @returns false if the session no longer holds it, or it is beyond repair */
+  async #readRest([number, id, , , , , pieceCount, pieces]: SentDelivery, options: CallOptions): Promise<boolean> {
+    const isBeyondRepair = pieces.length === 0;
+    try {
+      while (pieces.length < pieceCount) {
+        const more = await this.#link.call<'read'>(['read', this.#name, number, pieces.length], options);
+        if (more === null) return false;
+        pieces.push(...more);
+      }
+      return true;
+    } catch (error) {
+      if (!isBeyondRepair || (error as VarveError).code !== 'CORRUPT_LOG') throw error;
+      const consumer = this.#consumers.get(id);
+      consumer?.corrupted.push(number);
+      if (consumer !== undefined) this.#onError(corruptedDelivery(consumer.queue.name, error as VarveError));
+      return false;
     }
-    return true;
   }
 }

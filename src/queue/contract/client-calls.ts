@@ -32,7 +32,7 @@ export type Refusal = readonly [code: VarveError['code'], message: string];
 /** False if the queue was full. */
 export type PublishResult = boolean | 'duplicate' | Refusal;
 
-/** A delivery, with as many of its message's pieces as fit the response. `read` gives the others. */
+/** A delivery, with as many of its message's pieces as fit the response; none if it is corrupted beyond repair. `read` gives the others. */
 export type SentDelivery = readonly [
   number: number,
   consumer: number,

@@ -20,7 +20,7 @@ import { piecesOf } from '../shard/message-ref.js';
 import type { Hold } from '../shard/queue-state.js';
 import { CHUNK_BYTES, type Outcome, type Settlement, type ShardErrorCode } from '../shard/shard-commands.js';
 import type { WorkerCommand, WorkerSession } from '../shard/worker-sessions.js';
-import { leadingMachine } from '../shard-reader.js';
+import { leadingMachine, type ShardReader } from '../shard-reader.js';
 import { MAX_DETAIL_LENGTH, SETTLE_DELIVERIES } from '../shard-session.js';
 import type { Leader, Lease } from '../worker-leases.js';
 import type { QueueCaller } from './queue-caller.js';
@@ -40,8 +40,15 @@ const MAX_POLL_MS = 10_000;
 const AUTHORIZE_MS = 1000;
 const PIECES_PER_RESPONSE = CLIENT_MESSAGE_BYTES / CHUNK_BYTES;
 
+/**
+ * The deliveries whose messages are corrupted beyond repair. A page has none of their pieces, so the client calls `read`, gets the error,
+ * and goes on with the next delivery.
+ */
+const corruptedHolds = new WeakMap<Hold, VarveError>();
+
 /** A worker session on its leader. */
 interface Found {
+  readonly reader: ShardReader;
   readonly leader: Leader;
   readonly worker: WorkerSession;
   readonly lease: Lease;
@@ -130,13 +137,18 @@ export class WorkerService implements Served<WorkerCalls> {
 
   async read(session: SessionName, delivery: number, firstPiece: number): Promise<Buffer[] | null> {
     check('piece', firstPiece, NUMBER);
-    const { leader, worker, lease } = this.#find(session);
+    const { reader, leader, worker, lease } = this.#find(session);
     const hold = leader.machine.state.holds.get(check('delivery', delivery, NUMBER));
     if (hold?.session !== worker.id) return null;
     this.#caller.requireOnQueue(this.#engine, 'consume', hold.queue.declared);
     lease.heardAt = this.#lifetime.environment.monotonic();
     const offsets = piecesOf(hold.message).slice(firstPiece, firstPiece + PIECES_PER_RESPONSE);
-    return this.#caller.holding(CLIENT_MESSAGE_BYTES, () => leader.readBodies(offsets));
+    const pieces =
+      corruptedHolds.get(hold) ??
+      (await this.#caller.holding(CLIENT_MESSAGE_BYTES, () => reader.readApart(leader, [offsets])))[0]!;
+    if (!(pieces instanceof VarveError)) return pieces;
+    corruptedHolds.set(hold, pieces);
+    throw pieces;
   }
 
   settle(session: SessionName, given: Parameters<WorkerCalls['settle']>[1]): Promise<number[]> {
@@ -203,7 +215,8 @@ export class WorkerService implements Served<WorkerCalls> {
     const leader = this.leaderOf(session);
     const worker = leader.machine.state.workers.get(session[1]);
     if (worker?.user !== this.#caller.user) throw sessionEnded();
-    return { leader, worker, lease: this.#engine.shards.all[session[0]]!.leases.of(leader, worker) };
+    const { reader, leases } = this.#engine.shards.all[session[0]]!;
+    return { reader, leader, worker, lease: leases.of(leader, worker) };
   }
 
   async #run({ leader, worker }: Found, command: WorkerCommand, body?: Buffer): Promise<unknown> {
@@ -225,9 +238,11 @@ export class WorkerService implements Served<WorkerCalls> {
     return [...checked].filter(([, { name }]) => !this.#caller.may('consume', name)).map(([consumer]) => consumer);
   }
 
-  async #page({ leader, worker, lease }: Found, holds: readonly Hold[], after: number): Promise<DeliveryPage> {
+  async #page({ reader, leader, worker, lease }: Found, holds: readonly Hold[], after: number): Promise<DeliveryPage> {
     const offsets = holds.map(({ message }) => piecesOf(message));
-    const sent = offsets.map((pieces) => pieces.slice(0, PIECES_PER_RESPONSE));
+    const sent = offsets.map((pieces, i) =>
+      corruptedHolds.has(holds[i]!) ? [] : pieces.slice(0, PIECES_PER_RESPONSE),
+    );
     const revisions = new Map<number, Revision>();
     const dateOf = leader.clock.converter();
     const deliveries = holds.map(({ number, id, queue: { queue }, message }, i): SentDelivery => {
@@ -250,11 +265,10 @@ export class WorkerService implements Served<WorkerCalls> {
       CLIENT_MESSAGE_BYTES,
       holds.reduce((sum, { message }) => sum + message.size, 0),
     );
-    const pieces = holds.length === 0 ? [] : await this.#caller.holding(bytes, () => leader.readBodies(sent.flat()));
-    let at = 0;
-    for (const [i, { length }] of sent.entries()) {
-      deliveries[i]![7].push(...pieces.slice(at, at + length));
-      at += length;
+    const messages = holds.length === 0 ? [] : await this.#caller.holding(bytes, () => reader.readApart(leader, sent));
+    for (const [i, pieces] of messages.entries()) {
+      if (pieces instanceof VarveError) corruptedHolds.set(holds[i]!, pieces);
+      else deliveries[i]![7].push(...pieces);
     }
     return { deliveries, after, revisions: [...revisions], ended };
   }

@@ -6,7 +6,7 @@
  * have just moved.
  */
 import { lowestOf, messagesOf } from './block-memory.js';
-import { hasDetail, lowestOffset, type MessageRef } from './message-ref.js';
+import { hasDetail, lowestOffset, type MessageRef, piecesOf } from './message-ref.js';
 import { CHUNK_BYTES } from './shard-commands.js';
 import type { ShardState } from './shard-state.js';
 
@@ -120,6 +120,17 @@ export function firstNeeded(state: ShardState): number {
     if (publications.length > 0) first = Math.min(first, lowestOffset(publications[0]!));
   }
   return first;
+}
+
+/** The name of a queue that has the message with a piece at this offset. The offset should be an old one, or this reads many blocks. */
+export function queueNameAt(state: ShardState, offset: number): string | undefined {
+  const hasPiece = (message: MessageRef): boolean => piecesOf(message).includes(offset);
+  for (const { message, queue } of state.holds.values()) if (hasPiece(message)) return queue.declared.name;
+  for (const { declared, delayed, waiting, lanes } of state.queues.values()) {
+    const blocks = [delayed, waiting, ...lanes].flatMap((list) => list.blocks);
+    if (blocks.some((block) => lowestOf(block) <= offset && messagesOf(block).some(hasPiece))) return declared.name;
+  }
+  return undefined;
 }
 
 /** Like `firstNeeded`, but only for the messages that can be relocated. */
