@@ -1,4 +1,8 @@
-/** One worker's consumer in a client. The shard limits its deliveries, and this class its handlers, which may outlast their deliveries. */
+/**
+ * One worker's consumer in a client. The shard limits its deliveries, and this class its handlers, which may outlast their deliveries. A job
+ * that no handler can take would time out here without ever running, so it goes back to the queue, which does not count that as an attempt.
+ */
+import { invariant } from '../../main.js';
 import type { Queue } from '../contract/types.js';
 import type { Lifetime } from '../contract/waiting.js';
 import type { HeldDelivery } from '../shard-session.js';
@@ -8,6 +12,8 @@ import type { JobListener, Subscription } from '../worker.js';
 export interface ConsumerCalls {
   drain(lastSeen: number): Promise<unknown>;
   cancel(lastSeen: number): Promise<unknown>;
+  /** Gets deliveries again after `drain`. */
+  resume(lastSeen: number): Promise<unknown>;
 }
 
 export class ClientConsumer implements Subscription {
@@ -21,6 +27,8 @@ export class ClientConsumer implements Subscription {
   readonly #waiting: HeldDelivery[] = [];
   #lastSeen = 0;
   #state: 'starting' | 'running' | 'waiting-for-handlers' | 'stopped' = 'starting';
+  /** Resolves when the shard has answered the last `resume`. */
+  #resuming: Promise<unknown> | undefined;
   #endReason: Parameters<JobListener['onEnd']>[0] | undefined;
 
   constructor(queue: Queue, listener: JobListener, lifetime: Lifetime, calls: ConsumerCalls) {
@@ -41,7 +49,8 @@ export class ClientConsumer implements Subscription {
   }
 
   receive(delivery: HeldDelivery): void {
-    if (this.#state === 'stopped') return;
+    // The drain returns the deliveries that were on their way.
+    if (this.#state === 'stopped' || this.#state === 'waiting-for-handlers') return;
     this.#waiting.push(delivery);
     this.#handOn();
   }
@@ -56,11 +65,13 @@ export class ClientConsumer implements Subscription {
 
   async drain(): Promise<void> {
     this.#stop();
+    if (this.#resuming !== undefined) await this.#resuming;
     await this.#calls.drain(this.#lastSeen);
   }
 
   async cancel(): Promise<void> {
     this.#stop();
+    if (this.#resuming !== undefined) await this.#resuming;
     await this.#calls.cancel(this.#lastSeen);
   }
 
@@ -73,19 +84,28 @@ export class ClientConsumer implements Subscription {
     const { handlers, concurrency } = this.listener;
     while (this.#state === 'running' && this.#waiting.length > 0) {
       if (handlers.count >= concurrency) {
-        this.#state = 'waiting-for-handlers';
-        void handlers.until(() => handlers.count < concurrency).then(() => this.#resume());
+        void this.#waitForHandlers();
         return;
       }
       const delivery = this.#waiting.shift()!;
+      invariant(delivery.number > this.#lastSeen, 'a consumer hands on each delivery once, in order');
       this.#lastSeen = delivery.number;
       handlers.add(delivery, this.listener.onDelivery(delivery));
     }
   }
 
-  #resume(): void {
+  async #waitForHandlers(): Promise<void> {
+    const { handlers, concurrency } = this.listener;
+    this.#state = 'waiting-for-handlers';
+    this.#waiting.length = 0;
+    await this.#resuming;
+    await this.#calls.drain(this.#lastSeen);
+    await handlers.until(() => handlers.count < concurrency || this.#state !== 'waiting-for-handlers');
     if (this.#state !== 'waiting-for-handlers' || this.#lifetime.isClosed) return;
     this.#state = 'running';
-    this.#handOn();
+    const resuming = this.#calls.resume(this.#lastSeen);
+    this.#resuming = resuming;
+    await resuming;
+    if (this.#resuming === resuming) this.#resuming = undefined;
   }
 }

@@ -35,6 +35,8 @@ export class ClientSession implements DeliveryHost {
   readonly #leaseMs: number;
   readonly #onError: (error: Error) => void;
   readonly #consumers = new Map<number, ClientConsumer>();
+  /** The drained consumers whose successors have not begun yet. */
+  readonly #replaced = new Set<number>();
   /** The calls that have no answer yet, except for the poll. None rejects. */
   readonly #pending = new PendingCalls();
   /** Those of the calls that carry a job's result, together with the other sessions'. */
@@ -66,10 +68,15 @@ export class ClientSession implements DeliveryHost {
   }
 
   async subscribe(queue: Queue, listener: JobListener): Promise<Subscription> {
-    const id = ++this.#lastConsumer;
-    const consumer = new ClientConsumer(queue, listener, this.#link.lifetime, {
+    let id = ++this.#lastConsumer;
+    const consumer: ClientConsumer = new ClientConsumer(queue, listener, this.#link.lifetime, {
       drain: (lastSeen) => this.#tell<'drain'>(['drain', this.#name, id, lastSeen]),
       cancel: (lastSeen) => this.#cancel(id, lastSeen),
+      resume: (lastSeen) => {
+        const drained = id;
+        id = ++this.#lastConsumer;
+        return this.#pending.track(this.#replace(consumer, drained, id, lastSeen));
+      },
     });
     this.#consumers.set(id, consumer);
     try {
@@ -139,6 +146,27 @@ export class ClientSession implements DeliveryHost {
     return { list, count: 0, missed: this.#results.track(this.#pending.track(missed)) };
   }
 
+  /**
+   * A client cannot resume a consumer that it has drained, so another takes its place. That one begins first, since an `autoDelete` queue
+   * goes with its last consumer. Never rejects.
+   */
+  async #replace(consumer: ClientConsumer, drained: number, id: number, lastSeen: number): Promise<void> {
+    this.#consumers.delete(drained);
+    this.#consumers.set(id, consumer);
+    this.#replaced.add(drained);
+    try {
+      const call = ['consume', this.#name, id, consumer.queue.id, consumer.listener.concurrency] as const;
+      await this.#link.call<'consume'>(call, { shard: this.#name[0], timeoutMs: Infinity });
+    } catch (error) {
+      const { code } = error as VarveError;
+      if (!this.isEnded)
+        consumer.end(code === 'UNKNOWN_QUEUE' ? 'deleted' : code === 'NOT_AUTHORIZED' ? 'denied' : 'lost');
+      void this.#cancel(id, lastSeen);
+    }
+    this.#replaced.delete(drained);
+    void this.#cancel(drained, lastSeen);
+  }
+
   async #cancel(id: number, lastSeen: number): Promise<void> {
     const corrupted = this.#consumers.get(id)?.corrupted ?? [];
     this.#consumers.delete(id);
@@ -185,8 +213,9 @@ export class ClientSession implements DeliveryHost {
       if (this.isEnded) return;
       const consumer = this.#consumers.get(id);
       // A late copy of a request may have started a consumer again after it was cancelled.
-      if (consumer === undefined) void this.#cancel(id, number - 1);
-      else if (isHeld) {
+      if (consumer === undefined) {
+        if (!this.#replaced.has(id)) void this.#cancel(id, number - 1);
+      } else if (isHeld) {
         const { queue } = consumer;
         if (!queues.has(consumer))
           queues.set(consumer, withRevision(queue, revisions.find(([each]) => each === queue.id)?.[1]));
