@@ -15,6 +15,7 @@ export class RunningJob {
   readonly job: Job;
   readonly #delivery: HeldDelivery;
   readonly #environment: Environment;
+  readonly #onTimeOut: (error: VarveError, job: Job) => void;
   readonly #lost = new AbortController();
   /**
    * When the job times out, by this node's monotonic clock. It counts from the delivery's arrival, so the shard's deadline is a little
@@ -23,7 +24,9 @@ export class RunningJob {
   #deadline: number;
   #timer: Timer | undefined;
 
-  constructor(delivery: HeldDelivery, environment: Environment) {
+  /** @param onTimeOut called at the deadline, since a handler that hangs never returns */
+  constructor(delivery: HeldDelivery, environment: Environment, onTimeOut: (error: VarveError, job: Job) => void) {
+    this.#onTimeOut = onTimeOut;
     const { ackTimeoutMs = Infinity } = delivery.queue.settings;
     const extendOnShard = delivery.extend.bind(delivery);
     const extend = async (ms?: number): Promise<boolean> => {
@@ -45,6 +48,10 @@ export class RunningJob {
     this.#environment = environment;
     this.#deadline = environment.monotonic() + ackTimeoutMs;
     if (ackTimeoutMs !== Infinity) this.#watchDeadline();
+  }
+
+  get hasTimedOut(): boolean {
+    return (this.#lost.signal.reason as VarveError | undefined)?.code === 'TIMEOUT';
   }
 
   /** Whether the handler has thrown this because of its signal. Node.js' own calls wrap the reason in an AbortError. */
@@ -73,7 +80,7 @@ export class RunningJob {
     this.#environment.cancel(this.#timer);
     if (delivery.settledBy === 'call') return delivery.whenAnswered();
     if (error === undefined) return delivery.ack();
-    const isInterrupted = this.isAbort(error) && (this.#lost.signal.reason as VarveError).code !== 'TIMEOUT';
+    const isInterrupted = this.isAbort(error) && !this.hasTimedOut;
     if (isInterrupted) return delivery.interrupt();
     // The last allowed attempt is rejected with its error. After a release, the shard would dead-letter it too, but without the reason.
     return delivery.failures + 1 >= maxDeliveries() ? delivery.reject(error) : retryLater(delivery);
@@ -86,9 +93,11 @@ export class RunningJob {
   }
 
   #timeOut(): void {
-    if (this.#delivery.settledBy !== undefined) return;
+    if (this.#delivery.settledBy !== undefined || this.#lost.signal.aborted) return;
     const name = JSON.stringify(this.#delivery.queue.name);
     const advice = "call extend() in time, or raise the queue's ackTimeoutMs";
-    this.abort(new VarveError('TIMEOUT', `a job of queue ${name} is no longer held: ${advice}`));
+    const error = new VarveError('TIMEOUT', `a job of queue ${name} is no longer held: ${advice}`);
+    this.abort(error);
+    this.#onTimeOut(error, this.job);
   }
 }

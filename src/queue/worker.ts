@@ -4,6 +4,7 @@
  *   if the handler                   then
  *   returns                          the job is acknowledged
  *   throws                           the job is retried after a backoff, or dead-lettered with the reason if that was its last delivery
+ *   outlasts `ackTimeoutMs`          the failure is reported at that deadline, and the shard has the job tried again
  *   runs on after its job has ended  its signal is aborted, and it still counts towards the concurrency
  *   runs on past a stop's deadline   its signal is aborted, and the job returns to the queue without counting as a failure
  */
@@ -182,7 +183,9 @@ export class Worker implements QueueWorker {
    * towards `concurrency` when the next job arrives. Never rejects.
    */
   async #run(delivery: HeldDelivery): Promise<void> {
-    const running = new RunningJob(delivery, this.#lifetime.environment);
+    const running = new RunningJob(delivery, this.#lifetime.environment, (error, job) =>
+      this.#report(error, job, false),
+    );
     const handler = this.#handler;
     let error: Error | undefined;
     this.#jobs.add(running);
@@ -191,7 +194,7 @@ export class Worker implements QueueWorker {
     } catch (thrown) {
       error = asError(thrown);
     }
-    const isSettled = delivery.settledBy === 'call';
+    const isSettled = delivery.settledBy === 'call' || running.hasTimedOut;
     const maxDeliveries = (): number => this.#source.settingsInForce(delivery.queue).maxDeliveries ?? Infinity;
     void running
       .finish(error, maxDeliveries)

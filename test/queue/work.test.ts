@@ -76,7 +76,9 @@ test('the signal aborts at the extended deadline, in an outage, with the queue a
       await engine.close();
       await cluster.sleep(10);
       expect(reasons().slice(2)).toEqual(['UNKNOWN_QUEUE', 'CLOSED']);
-      expect(cluster.events.filter(({ event }) => /^(job|queue-work)-failed/.test(event))).toEqual([]);
+      expect(cluster.events.filter(({ event }) => /^(job|queue-work)-failed/.test(event))).toMatchObject([
+        { event: 'job-failed', details: { outcome: 'retried', message: expect.stringContaining('no longer held') } },
+      ]);
     },
     { queueShards: 1, topics: [] },
   ));
@@ -117,7 +119,7 @@ test.each(seedsOf(sized(4, 100)))(
         const bodies = Array.from({ length: 60 }, (_, i) => `${i}`);
         const settings = { ackTimeoutMs: 2000, maxDeliveries: 3, backoffMs: [300], deadLetter: { queue: 'failed' } };
         const queue = await fill(cluster.engine(1), settings, ...bodies);
-        const [done, thrown, reported] = [new Set(), [], []];
+        const [done, thrown, reported, signals] = [new Set(), [], [], []];
         const behaviours = [
           () => {},
           () => cluster.sleep(random.below(1500)),
@@ -134,6 +136,7 @@ test.each(seedsOf(sized(4, 100)))(
           async function handler(job) {
             if (++state.running > state.concurrency) cluster.fail(new Error(`node ${id} exceeds its concurrency`));
             if (state.isStopped) cluster.fail(new Error(`node ${id} starts a job after its stop`));
+            signals.push(job.signal);
             try {
               await behaviours[random.below(behaviours.length)](job);
               done.add(bodyOf(job));
@@ -177,7 +180,9 @@ test.each(seedsOf(sized(4, 100)))(
         expect(bodies.filter((body) => !done.has(body) && !dead.has(body))).toEqual([]);
         for (const letter of letters.filter(({ message }) => message.deadLetterReason === 'rejected'))
           expect(letter.message.deadLetterDetail).toMatch(new RegExp(`job ${bodyOf(letter)} failed|no longer held`));
-        expect(reported).toEqual(thrown);
+        const timeouts = signals.map(({ reason }) => reason).filter((reason) => reason?.code === 'TIMEOUT');
+        expect(reported.filter((error) => !timeouts.includes(error))).toEqual(thrown);
+        expect(reported).toHaveLength(thrown.length + timeouts.length);
         expect((await engine.stats(queue)).consumers).toBe(0);
       },
       { queueShards: 1, topics: [], heartbeatMs: 300, electionMs: 1500 },

@@ -96,8 +96,9 @@ export class JobPrograms {
       this.#ledger.settling(JOBS, text);
       if (random.chance(0.5) && (await job.ack())) this.#ledger.acknowledged(JOBS, text, job.redeliveries);
     };
-    const onError = (error: Error): void => {
-      if (error.message !== 'the job has failed') this.#world.fail(error);
+    const onError = (error: Error, { signal }: Job): void => {
+      const hasTimedOut = error === signal.reason && signal.reason.code === 'TIMEOUT';
+      if (error.message !== 'the job has failed' && !hasTimedOut) this.#world.fail(error);
     };
     const worker = await untilAnswered(
       () => queues.work(JOBS, run, { concurrency: random.pick([1, 3]), onError }),

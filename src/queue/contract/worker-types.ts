@@ -27,7 +27,7 @@ export type JobHandler = (job: Job) => unknown;
 export interface WorkOptions {
   /** The most handlers that run at once, including those whose jobs are settled or lost. Default 1. */
   readonly concurrency?: number | undefined;
-  /** Receives what a handler throws, unless its job's signal has caused that. Default: the log event `job-failed`. */
+  /** Receives a job's time-out, and what a handler throws unless its job's signal has caused that. Default: the log event `job-failed`. */
   readonly onError?: ((error: Error, job: Job) => void) | undefined;
 }
 
