@@ -12,7 +12,7 @@ import { firstBySize, NAME } from './contract/arguments.js';
 import { isRevisable, REVISABLE, revisionOf, withRevision } from './contract/revisions.js';
 import { type Requester, RIGHT_TO_READ_INTERNAL, requireRights } from './contract/rights.js';
 import type { Message, Queue, QueuedMessage, QueueSettings, QueueStats, Topology } from './contract/types.js';
-import { addDeclarer, rightsToForward, withDeclarer } from './declarers.js';
+import { replaceDeclarers, withDeclarer } from './declarers.js';
 import type { Engine } from './engine.js';
 import { redriveHead } from './redrive.js';
 import type { QueueUsage } from './shard/shard-machine.js';
@@ -250,9 +250,7 @@ class Administration implements AdminRequests, Requester {
         `queue ${JSON.stringify(name)} was changed by another client: look at it, and repeat`,
       );
     this.access.changed('altered', { type: 'queue', name }, changes);
-    // The client that declared the queue may have no right on the new target.
-    const rights = changes.deadLetter && rightsToForward(name, changes.deadLetter.queue);
-    if (rights) await addDeclarer(this.#node, this.#engine.topology, queue, this.access, rights);
+    if (changes.deadLetter) await replaceDeclarers(this.#engine.topology, queue, this.access);
     return wanted;
   }
 

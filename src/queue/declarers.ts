@@ -1,9 +1,10 @@
 /**
  * Tracks the clients on whose behalf a queue dead-letters (its *declarers*). A client chooses the target when it
  * declares the queue, so dead letters go there only while it, or a later declarer, still has the required rights. The
- * first declarer is stored in the queue's metadata, and later ones in topology entries. A queue without a declarer,
+ * first declarer is stored in the queue's metadata, and later ones, such as a reviser, in topology entries. A queue without a declarer,
  * such as an administrator's, has the cluster's rights. A target that a policy has chosen needs no right, but must not be denied.
  */
+import { isRevisable } from './contract/revisions.js';
 import { type ClientAccess, type Node, VarveError } from '../main.js';
 import { deniedTargetsOf, hasRight, type Requester, type Right, requireRights } from './contract/rights.js';
 import type { Queue, QueueSettings, Topology } from './contract/types.js';
@@ -67,12 +68,21 @@ export async function addDeclarer(
   }
 }
 
+/** Stores a client that has chosen a target by a revision, in place of the later declarers, who have not chosen that one. */
+export async function replaceDeclarers(topology: Topology, queue: Queue, client: Client): Promise<void> {
+  const keys = keysOf(queue);
+  for (const key of keys) if (topology.entry(key) !== undefined) await topology.remove(key);
+  const value = declarerFor(client) ?? ADMINISTRATOR;
+  if (value !== ADMINISTRATOR || firstDeclarerOf(queue) !== undefined)
+    await topology.add({ key: keys[0]!, value, queue: queue.id });
+}
+
 /** The principals that have declared a queue; empty if the queue has the cluster's rights. */
 export function declarersOf(topology: Topology, queue: Queue): string[] {
   const first = firstDeclarerOf(queue);
-  if (first === undefined) return [];
+  if (first === undefined && !isRevisable(queue.settings)) return [];
   const later = keysOf(queue).flatMap((key) => (topology.entry(key)?.value as string | undefined) ?? []);
-  return later.includes(ADMINISTRATOR) ? [] : [first, ...later];
+  return later.includes(ADMINISTRATOR) ? [] : [...(first === undefined ? [] : [first]), ...later];
 }
 
 /**

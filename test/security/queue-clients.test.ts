@@ -184,3 +184,30 @@ test("an operator's dead-letter target gets the letters of a queue whose declare
   await engine.work('mail', (job) => job.reject());
   await eventually(async () => expect(await engine.stats('audit')).toMatchObject({ ready: 1 }));
 });
+
+test('a client cannot name a queue without its right as the source of a dead letter', async () => {
+  const { engine, clientOf } = await start({ mailer: ['produce mail', 'produce failed'] });
+  for (const name of ['mail', 'payouts', 'failed']) await engine.declare(name);
+  const queues = await clientOf('mailer');
+  for (const deadLetterQueue of ['mail', 'payouts']) await queues.publish('failed', { body: 'a', deadLetterQueue });
+  await engine.redrive('failed');
+  const counts = await Promise.all(['mail', 'payouts', 'failed'].map(async (name) => (await engine.stats(name)).ready));
+  expect(counts).toEqual([1, 0, 1]);
+});
+
+test("dead letters stop at a revoked right, if a revision has given an administrator's queue its target", async () => {
+  const rights = { team: ['admin jobs', 'consume jobs', 'produce payments'] };
+  const { engine, clientOf } = await start(rights);
+  const { queue } = await engine.declare('jobs');
+  await engine.declare('payments');
+  await (await clientOf('team')).declare('jobs', { revision: 1, deadLetter: { queue: 'payments' } });
+  async function rejectOne(expectedIn: string) {
+    await engine.publish(queue, { body: 'a' });
+    await (await engine.get(queue)).delivery.reject();
+    await eventually(async () => expect(await engine.stats(expectedIn)).toMatchObject({ ready: 1 }));
+  }
+  await rejectOne('payments');
+  rights.team.pop();
+  await rejectOne('jobs/refused');
+  expect(await engine.stats('payments')).toMatchObject({ ready: 1 });
+});

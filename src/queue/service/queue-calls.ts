@@ -16,7 +16,7 @@ import {
 import { decodeMessage, encodeMessage, MAX_DEAD_LETTER_HEAD_BYTES } from '../contract/message-format.js';
 import type { Declaration, Message, Queue, QueueSettings, QueueStats } from '../contract/types.js';
 import { isRecoverableElsewhere } from '../contract/waiting.js';
-import { addDeclarer, declarerFor, rightsToForward, withDeclarer } from '../declarers.js';
+import { addDeclarer, declarerFor, replaceDeclarers, rightsToForward, withDeclarer } from '../declarers.js';
 import type { Engine } from '../engine.js';
 import { redriveHead } from '../redrive.js';
 import type { QueueCaller } from './queue-caller.js';
@@ -63,7 +63,9 @@ export class QueueService implements Served<Omit<QueueCalls, 'route' | 'start'>>
     const declarer = declarerFor(caller.access);
     const { queue, isNew, stats } = await engine.declareFor(NO_CLIENT, name, withDeclarer(settings, declarer));
     if (isNew || known !== undefined) caller.access.changed(isNew ? 'created' : 'altered', { type: 'queue', name });
-    if (target !== undefined)
+    if (target !== undefined && known !== undefined && queue.settings.revision === settings.revision)
+      await replaceDeclarers(engine.topology, queue, caller.access);
+    else if (target !== undefined)
       await addDeclarer(this.#node, engine.topology, queue, caller.access, rightsToForward(name, target));
     return { queue: shown(queue), isNew, stats };
   }
@@ -141,6 +143,9 @@ export class QueueService implements Served<Omit<QueueCalls, 'route' | 'start'>>
     try {
       let result: PublishResult | undefined;
       const message = { ...decoded(bytes), producer, sequence, isProducerUnique };
+      // A redrive would take the message to that queue. Without the field, deduplication would drop a job that is retried by hand.
+      if (message.deadLetterQueue !== undefined && !this.#caller.may('produce', message.deadLetterQueue))
+        message.deadLetterQueue = queue.name;
       if (mayFollowFailure && sequence > 0) this.#engine.noteRefusal([queue], { producer, sequence: sequence - 1 });
       const isStored = await this.#engine.publish([queue], message, { onDuplicate: () => (result = 'duplicate') });
       return result ?? isStored;
