@@ -213,7 +213,7 @@ test('a session ended by the leader accepts no more commands, and a restart ends
     await (row && running!.endSession([row.id, row.nonce]).catch(() => {}));
     return running !== undefined && row === undefined;
   });
-  await expect(session.submit('b')).rejects.toMatchObject(code('OUTCOME_UNKNOWN'));
+  await expect(session.submit('b')).rejects.toMatchObject(code('SESSION_EXPIRED'));
   await expect(session.submit('c')).rejects.toMatchObject(code('SESSION_EXPIRED'));
   expect(await handleOn(1, 'brief').ask(0)).toEqual(['a', 'end of 2']);
 
