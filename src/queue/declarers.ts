@@ -68,13 +68,18 @@ export async function addDeclarer(
   }
 }
 
-/** Stores a client that has chosen a target by a revision, in place of the later declarers, who have not chosen that one. */
+/**
+ * Stores a client that has chosen a target by a revision, in place of the later declarers, who have not chosen that one. They go last,
+ * since a queue without a declarer would have the cluster's rights.
+ */
 export async function replaceDeclarers(topology: Topology, queue: Queue, client: Client): Promise<void> {
   const keys = keysOf(queue);
-  for (const key of keys) if (topology.entry(key) !== undefined) await topology.remove(key);
+  const former = keys.filter((key) => topology.entry(key) !== undefined);
+  if (former.length === keys.length) await topology.remove(former.pop()!);
   const value = declarerFor(client) ?? ADMINISTRATOR;
   if (value !== ADMINISTRATOR || firstDeclarerOf(queue) !== undefined)
-    await topology.add({ key: keys[0]!, value, queue: queue.id });
+    await topology.add({ key: keys.find((key) => !former.includes(key))!, value, queue: queue.id });
+  for (const key of former) await topology.remove(key);
 }
 
 /** The principals that have declared a queue; empty if the queue has the cluster's rights. */

@@ -1,7 +1,7 @@
 /** The rights of queue clients, by the names in their certificates. */
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { QueueClient } from '../../src/cli/queue/queue-client.js';
-import { Admin } from '../../src/main.js';
+import { Admin, VarveError } from '../../src/main.js';
 import { QueueLink } from '../../src/queue/client/queue-link.js';
 import { openQueues, queueMachines } from '../../src/queue/main.js';
 import { eventually, startCluster } from '../cluster/harness.js';
@@ -210,4 +210,22 @@ test("dead letters stop at a revoked right, if a revision has given an administr
   rights.team.pop();
   await rejectOne('jobs/refused');
   expect(await engine.stats('payments')).toMatchObject({ ready: 1 });
+});
+
+test("a revision whose client cannot be stored does not give a queue the cluster's rights back", async () => {
+  const rights = { team: ['admin jobs', 'consume jobs', 'produce audit', 'produce payments'] };
+  const { engine, clientOf } = await start(rights);
+  const { queue } = await engine.declare('jobs');
+  for (const name of ['audit', 'payments']) await engine.declare(name);
+  const queues = await clientOf('team');
+  await queues.declare('jobs', { revision: 1, deadLetter: { queue: 'audit' } });
+  vi.spyOn(engine.topology, 'add').mockRejectedValueOnce(new VarveError('INVALID_ARGUMENT', 'not stored'));
+  await expect(queues.declare('jobs', { revision: 2, deadLetter: { queue: 'payments' } })).rejects.toThrow(
+    'not stored',
+  );
+  rights.team.pop();
+  await engine.publish(queue, { body: 'a' });
+  await (await engine.get(queue)).delivery.reject();
+  await eventually(async () => expect(await engine.stats('jobs/refused')).toMatchObject({ ready: 1 }));
+  expect(await engine.stats('payments')).toMatchObject({ ready: 0 });
 });
