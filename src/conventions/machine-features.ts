@@ -122,6 +122,23 @@ export const SHARE_FEATURES = {
   forget: 'base',
 } as const;
 
+/** A table's calls and commands. The node does not refuse these: the table's leader must, for a feature other than 'base'. */
+export const TABLE_FEATURES = {
+  get: 'base',
+  scan: 'base',
+  write: 'base',
+  clear: 'base',
+  stage: 'base',
+  piece: 'base',
+  commit: 'base',
+  append: 'base',
+  trim: 'base',
+  calls: 'base',
+  copy: 'base',
+  tick: 'base',
+  forget: 'base',
+} as const;
+
 const BY_TOPIC: ReadonlyMap<string, Readonly<Record<string, Feature>>> = new Map(
   Object.entries({
     __queue_shards: SHARD_FEATURES,

@@ -13,7 +13,9 @@
  * From version 4 on, appends to an ordered set write links (order-keys.ts), and a purge can make the state forget its past.
  */
 
+import type { Feature } from '../conventions/features.js';
 import type { LogTime } from '../conventions/log-time.js';
+import { TABLE_FEATURES } from '../conventions/machine-features.js';
 import { latestVersion } from '../conventions/replay-rules.js';
 import { crc32c } from '../disk/addon.js';
 import { invariant } from '../errors/errors.js';
@@ -70,6 +72,7 @@ export type TableCommand =
   | readonly ['copy']
   | readonly ['tick', deadBytes?: number]
   | readonly ['forget', before: number];
+TABLE_FEATURES satisfies Record<Call[0] | TableCommand[0], Feature>;
 /** A value, or one piece of a large value, that is written again at the end of the log so that its old segment can be deleted. */
 export type Copy = readonly [key: Buffer, revision: number, value: Buffer, piece?: number];
 /**
