@@ -254,7 +254,7 @@ export class RunningMachine<Machine extends AnyStateMachine> {
     return this.#end === undefined ? this.#batcher.addCommand(command, body) : Promise.reject(this.#end);
   }
 
-  /** Like `submit`, for an administrative change. Every replica must support 'change-identities'. @internal */
+  /** Like `submit`, for an administrative change. @internal */
   submitChange(command: CommandOf<Machine>, changeId: ChangeId | undefined): Promise<AnswerOf<Machine>> {
     if (this.#end !== undefined) return Promise.reject(this.#end);
     this.#isWrittenTo = true;

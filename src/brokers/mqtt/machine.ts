@@ -7,8 +7,8 @@
  * connection belongs to a *holder*, the machine session of its node, so a node that is lost counts as the loss of its
  * connections, and their wills are published.
  *
- * A node that was frozen or cut off submits its commands late, perhaps after the client has reconnected elsewhere. With the feature
- * 'connection-fences', these commands carry a stamp, so that stale ones are refused:
+ * A node that was frozen or cut off submits its commands late, perhaps after the client has reconnected elsewhere. So these commands
+ * carry a stamp, except in old logs, and stale ones are refused:
  *
  *   connect   carries the latest stamp that the node knew while the client was still waiting. It is refused if the client id has had a
  *             later connection.

@@ -79,10 +79,10 @@ export interface ShardCommands {
   ): Declared | null;
   /**
    * Returns whether this shard has the queue. From then on, a sender that knows fewer than `shards` shards cannot create queues here (see
-   * shards.ts). Needs feature level 5.
+   * shards.ts).
    */
   locate(name: string, shards: number): boolean;
-  /** Replaces the queue's adjustment. Adjustments come from policies, which need feature level 5. */
+  /** Replaces the queue's adjustment. Adjustments come from policies. */
   adjust(queue: number, adjustment: QueueAdjustment | undefined): undefined | ShardErrorCode;
   /** Like a `declare` with this revision, but only for the queue with this id. @returns false unless the revision was the higher one */
   revise(queue: number, revision: Revision): boolean | ShardErrorCode;

@@ -24,7 +24,7 @@ const FENCE_PREFIX = 'queue/fence/';
 export type TopologyCommand =
   | readonly ['notices', shard: number, notices: readonly Notice[]]
   | readonly ['add', entry: TopologyEntry]
-  /** With `queue`, which needs feature level 7, the entry is removed only if it refers to that queue. */
+  /** With `queue`, the entry is removed only if it refers to that queue. */
   | readonly ['remove', key: string, ifUnused: boolean, queue?: number]
   /** For this command and the next, see `Topology.fence` and `RequestGuard`. */
   | readonly ['fence', fence: Fence]

@@ -57,7 +57,6 @@ export type GroupCommand =
   /** `reset` and `delete` answer false, and do nothing, while the group has members. */
   | { readonly type: 'commit' | 'reset'; readonly group: string; readonly offsets: readonly Committed[] }
   | { readonly type: 'delete'; readonly group: string }
-  /** This command needs feature level 5. */
   | { readonly type: 'configure'; readonly group: string; readonly settings: GroupSettings | null }
   | { readonly type: 'number'; readonly queue: QueueRef }
   | { readonly type: 'forget'; readonly topicIds: readonly string[] };
