@@ -59,13 +59,13 @@ test('offsets are separate for each partition, topic and group, and all are in a
   expect(copy.snapshot()).not.toEqual(state.snapshot());
 });
 
-test('a snapshot has one part per group, once every node supports snapshots in parts', async () => {
-  const [state, copy] = [new PositionState(() => true), new PositionState()];
+test('a snapshot has one part per group', async () => {
+  const [state, copy] = [new PositionState(), new PositionState()];
   const change: PositionChange = ['orders', 'id', 0, 1, 7, 1];
   for (const name of ['a', 'b']) state.apply({ name, owner: 'o', sequence: 1, changes: [change] });
   consumer(copy, 'stale').send(change);
   const parts = structuredClone([...state.snapshotParts()]);
   await copy.restoreParts(parts);
-  expect([parts.length, copy.snapshotParts]).toEqual([2, undefined]);
+  expect(parts).toHaveLength(2);
   expect([copy.snapshot(), copy.memoryBytes()]).toEqual([state.snapshot(), state.memoryBytes()]);
 });

@@ -193,6 +193,13 @@ const CHECKS = [
     'AMQP consumes: a bound queue',
   ],
   [
+    'policy-declarer',
+    'src/exchange/declarations.ts',
+    "type === 'stream' ? undefined : declarerFor(",
+    "type === 'stream' || !isChosen ? undefined : declarerFor(",
+    'dead letters go by name: a queue',
+  ],
+  [
     'mqtt-will-exchange',
     `${MQTT}/duties.ts`,
     "access?.allows('produce', exchange) === false",
