@@ -101,7 +101,7 @@ export class ModelledShard extends ShardMachine {
       unchecked: consumers
         .flatMap(({ session, id, selection }) =>
           lanes
-            .flatMap((lane, priority) => (selection ? [...unchecked(selection, priority, lane, Infinity)] : []))
+            .flatMap((lane) => (selection ? [...unchecked(selection, lane.priority, lane, Infinity)] : []))
             .map(({ offset }) => `${offset} ${session}/${id}`),
         )
         .sort(),

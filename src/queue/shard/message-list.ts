@@ -22,13 +22,16 @@ export class MessageList {
   bodySize = 0;
   /** The list's blocks, none of which is empty. */
   readonly blocks: Block[] = [];
+  /** The priority of the messages, if the list is a queue's lane. */
+  readonly priority: number;
   readonly #memory: BlockMemory;
   /** The blocks by expiry time. Set only in lists whose messages expire. */
   readonly #expiries: Heap<Block> | undefined;
   /** The block that the last access by key unpacked. */
   #unpacked: Block | undefined;
 
-  constructor({ expires = false, memory = new BlockMemory() } = {}) {
+  constructor({ expires = false, memory = new BlockMemory(), priority = 0 } = {}) {
+    this.priority = priority;
     this.#memory = memory;
     this.#expiries = expires ? new Heap((block) => block.lastSeq) : undefined;
   }

@@ -8,7 +8,7 @@ import type { Revision } from '../contract/revisions.js';
 import { invariant } from '../../main.js';
 import { type BlockMemory, messagesOf } from './block-memory.js';
 import type { HeapItem } from './heap.js';
-import { type BlockSnapshot, MessageList } from './message-list.js';
+import { type BlockSnapshot, firstNot, MessageList } from './message-list.js';
 import { attachDetail, MessageRef, type Piece } from './message-ref.js';
 import { Producers, type ProducersHost } from './producers.js';
 import { firstMatch, forget, remember, type Selection } from './selection.js';
@@ -158,7 +158,7 @@ export class QueueState implements HeapItem {
   /** The queue with its revised and adjusted settings. */
   queue: Queue;
   readonly counters: QueueCounters;
-  /** Ready messages by priority, up to the highest one used. */
+  /** The ready messages of each priority that has been used, lowest first. */
   readonly lanes: MessageList[] = [];
   delayed: MessageList;
   /** The queue's dead letters that have no target yet: see dead-letters.ts. `seq` is the number that each had in the outbox. */
@@ -272,10 +272,13 @@ export class QueueState implements HeapItem {
     return producer === '' || this.producers.search(producer, sequence, now) !== 'stored';
   }
 
+  /** The lane of a priority, which is created if it is missing. */
   lane(priority: number): MessageList {
-    while (this.lanes.length <= priority)
-      this.lanes.push(new MessageList({ expires: true, memory: this.#host.blocks }));
-    return this.lanes[priority]!;
+    const { lanes } = this;
+    const at = lanes[0]?.priority === priority ? 0 : firstNot(lanes, (lane) => lane.priority < priority);
+    if (lanes[at]?.priority !== priority)
+      lanes.splice(at, 0, new MessageList({ expires: true, memory: this.#host.blocks, priority }));
+    return lanes[at]!;
   }
 
   /** Whether the queue would refuse this many more messages. Waiting dead letters count, so that the limits bound them too. */
@@ -408,7 +411,7 @@ export class QueueState implements HeapItem {
       this.endHold(hold, outcome, now);
       return true;
     }
-    if (message.due === 0) this.#leaveLane(this.lanes[message.priority]!.remove(0, ticket)!);
+    if (message.due === 0) this.#leaveLane(this.lane(message.priority).remove(0, ticket)!);
     else this.#endDelay(this.delayed.remove(message.due, ticket)!);
     if (outcome === 'reject') this.#host.deadLetter(this.queue, message, 'rejected');
     return true;
@@ -626,10 +629,10 @@ export class QueueState implements HeapItem {
 
   #take(holder: Holder, selection?: Selection): MessageRef | undefined {
     const isAnyBusy = this.#owners.size > 0 || this.inBackoff.size > 0 || this.sticky.size > 0;
-    for (let priority = this.lanes.length - 1; priority >= 0; priority--) {
-      const lane = this.lanes[priority]!;
+    for (let i = this.lanes.length - 1; i >= 0; i--) {
+      const lane = this.lanes[i]!;
       if (selection !== undefined) {
-        const seq = firstMatch(selection, priority, (group) => this.#mayHave(holder, group));
+        const seq = firstMatch(selection, lane.priority, (group) => this.#mayHave(holder, group));
         if (seq !== undefined) return lane.remove(0, seq);
       } else {
         const message = isAnyBusy
@@ -642,7 +645,7 @@ export class QueueState implements HeapItem {
   }
 
   #takeAt(holder: Holder, [priority, seq]: Place): MessageRef | undefined {
-    const lane = this.lanes[priority];
+    const lane = this.lanes.find((each) => each.priority === priority);
     const message = lane?.find(0, seq);
     return message !== undefined && this.#mayHave(holder, message.group) ? lane!.remove(0, seq) : undefined;
   }
@@ -720,8 +723,8 @@ export class QueueState implements HeapItem {
 
   #expire(now: number, limit: number): void {
     let count = 0;
-    for (let priority = this.lanes.length - 1; priority >= 0; priority--) {
-      const lane = this.lanes[priority]!;
+    for (let i = this.lanes.length - 1; i >= 0; i--) {
+      const lane = this.lanes[i]!;
       while (lane.expiry <= now && count < limit) {
         const expired = lane.expire(now);
         for (const message of expired) this.#host.deadLetter(this.queue, this.#leaveLane(message), 'expired');

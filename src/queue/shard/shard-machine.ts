@@ -259,8 +259,8 @@ export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, S
     const selection = this.state.consumerOf({ session, id: consumer })?.selection;
     if (selection === undefined || this.state.last.offset < offset) return [];
     const { lanes } = this.state.queues.get(queue)!;
-    for (let priority = lanes.length - 1; priority >= 0; priority--) {
-      const rows = firstRows(unchecked(selection, priority, lanes[priority]!), FEED, this.#clock.converter());
+    for (const lane of lanes.toReversed()) {
+      const rows = firstRows(unchecked(selection, lane.priority, lane), FEED, this.#clock.converter());
       if (rows.length > 0) return rows;
     }
     return [];
@@ -394,11 +394,11 @@ function* browsed(
   { after, end }: BrowsePosition,
 ): Iterable<MessageRef> {
   const held = withHeld ? Array.from(holds.values(), ({ message }) => message).sort((a, b) => b.seq - a.seq) : [];
-  const top = held.reduce((highest, { priority }) => Math.max(highest, priority), lanes.length - 1);
-  for (let priority = Math.min(top, after[0]); priority >= 0; priority--) {
+  const priorities = new Set([...lanes, ...held].map(({ priority }) => priority));
+  for (const priority of [...priorities].filter((each) => each <= after[0]).sort((a, b) => b - a)) {
     const start = priority === after[0] ? after[1] : 0;
     const rest = held.filter((each) => each.priority === priority && each.seq > start && each.seq < end);
-    for (const message of lanes[priority]?.after(start) ?? []) {
+    for (const message of lanes.find((lane) => lane.priority === priority)?.after(start) ?? []) {
       if (message.seq >= end) break;
       while (rest.length > 0 && rest.at(-1)!.seq < message.seq) yield rest.pop()!;
       yield message;

@@ -111,10 +111,10 @@ export function* snapshotOf(state: ShardState): Iterable<StatePart> {
     if (revision !== undefined) yield ['revision', [revision]];
     if (adjustment !== undefined) yield ['adjustment', [adjustment]];
     yield* parts('consumer', consumers);
-    for (const [priority, lane] of lanes.entries()) {
+    for (const lane of lanes) {
       yield* parts(
         'ready',
-        mapped(lane.snapshot(), (block) => [priority, block] as const),
+        mapped(lane.snapshot(), (block) => [lane.priority, block] as const),
       );
     }
     yield* parts('delayed', delayed.snapshot());
