@@ -46,6 +46,8 @@ export const SHARD_FEATURES = {
   identify: 'base',
   worker: 'base',
   revise: 'base',
+  work: 'job-queues',
+  removeJob: 'job-queues',
 } as const;
 
 export const TOPOLOGY_FEATURES = {

@@ -76,7 +76,7 @@ async function restore(machine: ShardMachine, from = machine): Promise<number> {
   return parts.reduce((sum, { length }) => sum + length, 0);
 }
 
-function randomSettings(random: Prng): QueueSettings {
+function randomSettings(random: Prng, forJobs: boolean): QueueSettings {
   const all: QueueSettings = {
     ttlMs: random.pick([0, 50, 500]),
     maxPriority: 2,
@@ -94,7 +94,8 @@ function randomSettings(random: Prng): QueueSettings {
     autoDelete: true,
     expiresMs: 400,
   };
-  return { deadLetter: { router: 'r' }, ...Object.fromEntries(Object.entries(all).filter(() => random.chance(0.3))) };
+  const deadLetter = forJobs ? random.pick([undefined, { queue: 'failed' }]) : { router: 'r' };
+  return { deadLetter, ...Object.fromEntries(Object.entries(all).filter(() => random.chance(forJobs ? 0.2 : 0.3))) };
 }
 
 test('random commands have the effect that the model says, also after snapshots', {
@@ -108,15 +109,18 @@ test('random commands have the effect that the model says, also after snapshots'
     let [firstSession, consumers, moves] = [1, 0, 0];
     // A scan takes effect some commands later.
     const scans: (() => unknown)[] = [];
-    for (let step = 0; step < 750; step++) {
+    for (let step = 0; step < 1500; step++) {
       if (step === 125) driver.version = 2;
       if (step === 250) driver.version = 3;
       if (step === 375) driver.version = 4;
       if (step === 450) driver.version = 5;
       if (step === 600) driver.version = 6;
+      if (step === 750) driver.version = 7;
       const isRemote = () => driver.version >= 5 && random.chance(0.6);
       const client = () => ({ id: random.pick(['a', 'b']), connection: random.below(3) });
       const owner = () => random.pick(['owner', 'successor']);
+      // The flags of jobs are sent before their version has begun, as during a rolling upgrade.
+      const hasJobs = step >= 650;
       const { state } = machine;
       const session = firstSession + random.below(2);
       const some = <T>(items: Iterable<T>) => [...items].filter(() => random.chance(0.5));
@@ -130,8 +134,8 @@ test('random commands have the effect that the model says, also after snapshots'
           random.below(4),
           maybe(200) || null,
           maybe(100),
-          maybe(4),
-          `${maybe(9) || ''}`,
+          hasJobs ? random.below(4) : maybe(4),
+          `${(hasJobs ? random.below(6) : maybe(9)) || ''}`,
           `${maybe(3) || ''}`,
           Math.max(0, step - random.below(30)),
         ] as const;
@@ -184,16 +188,41 @@ test('random commands have the effect that the model says, also after snapshots'
       const source = random.pick([0, ...state.outbox.sources.keys()]);
       const numbers = (letters: Iterable<MessageRef> = []) => some(letters).map(({ seq }) => seq);
       const pinned = own.filter((hold) => hold.isPinned).map((hold) => hold.number);
+      const unfiltered = [...(state.sessions.get(session)?.consumers.values() ?? [])].flatMap(({ id, selection }) =>
+        selection ? [] : id,
+      );
       const lastSeen = Math.max(state.last.delivery - random.below(4), ...pinned);
       const weighted: [number, () => unknown][] = [
         [30, run(['publish', some(state.queues.keys()), envelope()], body)],
+        ...(hasJobs
+          ? [
+              [
+                25,
+                run(
+                  ['publish', some(state.queues.keys()), envelope(), false, random.chance(0.5), random.below(2)],
+                  body,
+                ),
+              ],
+              [3, run(['removeJob', queue(), `${random.below(6)}`])],
+              [3, run(['settle', [[random.pick([0, 30]), some(own).map(({ number }) => number), true]]])],
+              [1, run(['work', random.pick([0, ...unfiltered])])],
+            ]
+          : []),
         [10, scan],
         [10, () => scans.shift()?.()],
         [3, run(['deposit', ticketed, envelope()], body)],
         [3, run(['redeem', ticketed, recent(ticketed), random.pick(['ack', 'reject'] as const)])],
         [2, run(['get', from, ++consumers, [maybe(3), recent(from)]])],
         [12, run(['settle', settlements()])],
-        [4, run(['declare', `q${random.below(4)}`, randomSettings(random), random.chance(0.2) ? 'owner' : undefined])],
+        [
+          4,
+          run([
+            'declare',
+            `q${random.below(4)}`,
+            randomSettings(random, hasJobs && random.chance(0.8)),
+            random.chance(0.2) ? 'owner' : undefined,
+          ]),
+        ],
         [
           3,
           run([
@@ -205,7 +234,7 @@ test('random commands have the effect that the model says, also after snapshots'
               priority: maybe(2),
               isExclusive: random.chance(0.1),
               isSingle: random.chance(0.2),
-              isFiltered: random.chance(0.4),
+              ...(hasJobs && random.chance(0.6) ? { isWorker: true } : { isFiltered: random.chance(0.4) }),
               limit: 9,
               ...(isRemote() && { client: client(), awaited: random.chance(0.3) ? [firstSession] : [] }),
             },

@@ -83,7 +83,7 @@ export class ModelledShard extends ShardMachine {
     const { last, holds, outbox, transactions, timers } = this.state;
     const numbers = Array.from(holds.values(), ({ number, message }) => [number, message.offset]);
     const sources = Array.from(outbox.sources, ([id, { letters, round }]) => [id, [...letters].map(brief), round]);
-    const ids = Array.from(this.state.queues.values(), (queue) => [...queue.ids]);
+    const ids = Array.from(this.state.queues.values(), (queue) => [...queue.ids, ...queue.jobIds.snapshot()]);
     const rest = [last, numbers, sources, ids, [...outbox.arrived.keys()], [...transactions.keys()], timers.due];
     const hash = hashOf(view + JSON.stringify(rest));
     assert.equal(hash, first ?? hash, `replicas differ after ${name}`);

@@ -7,6 +7,7 @@ import {
   CREDIT_BYTES,
   type ConsumerSettings,
   type Envelope,
+  type JobRefusal,
   type Outcome,
   type Place,
 } from '../../src/queue/shard/shard-commands.js';
@@ -32,6 +33,8 @@ export interface ModelMessage {
   isHandedOver?: boolean;
   deadline: number;
   isPinned: boolean;
+  /** The job's id and digest, until a later job takes the id. */
+  job?: { readonly id: string; readonly digest: number } | undefined;
   /** Whether each consumer's filter matches the message. 'again': the message was requeued since the filter ran. */
   readonly verdicts: Map<string, boolean | 'again'>;
 }
@@ -64,6 +67,7 @@ export interface ModelConsumer extends ConsumerSettings {
   spent: number;
   hasYielded?: boolean;
   isAway?: boolean;
+  isWorker?: boolean;
   awaited?: readonly number[];
 }
 
@@ -73,6 +77,8 @@ export class ModelQueue {
   /** The dead letters since the last comparison, each as "offset reason". */
   readonly deadLetters: string[] = [];
   settings: QueueSettings;
+  isJobQueue = false;
+  readonly #mayHoldJobs: boolean;
   ownerSession: number | undefined;
   adopter: string | undefined;
   adopterConnection = 0;
@@ -98,6 +104,20 @@ export class ModelQueue {
     this.settings = settings;
     this.ownerSession = ownerSession;
     this.usedAt = now;
+    const { tickets, stickyGroups, deadLetter = {}, metadata } = settings;
+    const isBrokers = Object.keys(metadata ?? {}).some((name) => !name.startsWith('varve'));
+    this.#mayHoldJobs =
+      ownerSession === undefined && !tickets && !stickyGroups && !('router' in deadLetter) && !isBrokers;
+  }
+
+  /** Called for a worker or a job. @returns whether the queue is a job queue now */
+  mark(): boolean {
+    this.isJobQueue ||= this.#mayHoldJobs && this.#version() >= 7;
+    return this.isJobQueue;
+  }
+
+  get #overflow(): QueueSettings['overflow'] {
+    return this.settings.overflow ?? (this.isJobQueue ? 'reject' : 'drop-head');
   }
 
   get ready(): ModelMessage[] {
@@ -114,19 +134,49 @@ export class ModelQueue {
   }
 
   refuses(count: number, bytes: number): boolean {
-    const { overflow = 'drop-head' } = this.settings;
     const withWaiting = this.waiting.reduce((sum, { bodySize }) => sum + bodySize, bytes);
-    return overflow !== 'drop-head' && this.#exceeds(count + this.waiting.length, withWaiting);
+    return this.#overflow !== 'drop-head' && this.#exceeds(count + this.waiting.length, withWaiting);
   }
 
   lacksRoom(bytes: number): boolean {
-    return (this.settings.overflow ?? 'drop-head') !== 'drop-head' && this.#exceeds(1, bytes);
+    return this.#overflow !== 'drop-head' && this.#exceeds(1, bytes);
   }
 
-  publish(offset: number, size: number, envelope: Envelope, origin: Origin, force: boolean): boolean {
+  publishJob(offset: number, size: number, envelope: Envelope, origin: Origin, digest: number): boolean | JobRefusal {
+    const [, , , , , , id = '', producer, sequence = 0] = envelope;
+    const job = this.mark() && id !== '' ? { id, digest } : undefined;
+    const isRetry =
+      producer && this.#runsOf(producer, origin.now).some(({ from, to }) => from <= sequence && sequence <= to);
+    const rival = isRetry || this.settings.deduplicationMs !== undefined ? undefined : this.#waitingJob(id);
+    if (rival === undefined && !this.isDuplicate(envelope, origin.now)) {
+      const isFullByDefault = this.isJobQueue && this.settings.overflow === undefined;
+      return this.publish(offset, size, envelope, origin, false, job) || (isFullByDefault && 'QUEUE_FULL');
+    }
+    if (producer) this.refuse(producer, sequence, origin);
+    return rival === undefined || rival.job!.digest === digest ? 'duplicate' : 'DUPLICATE_ID';
+  }
+
+  removeJob(id: string): boolean {
+    const message = this.#waitingJob(id);
+    if (message !== undefined) this.#remove(message);
+    return message !== undefined;
+  }
+
+  #waitingJob(id: string): ModelMessage | undefined {
+    return this.messages.find(({ job, holder }) => job?.id === id && holder === undefined);
+  }
+
+  publish(
+    offset: number,
+    size: number,
+    envelope: Envelope,
+    origin: Origin,
+    force: boolean,
+    job?: ModelMessage['job'],
+  ): boolean {
     const { now } = origin;
     const [, bodySize, priority = 0, ttlMs, delayMs = 0, group = 0, id = '', producer, sequence = 0] = envelope;
-    const { deduplicationMs = 0, maxPriority = 0, overflow } = this.settings;
+    const { deduplicationMs = 0, maxPriority = this.isJobQueue ? 255 : 0, overflow } = this.settings;
     if (id !== '' && now < (this.#ids.get(id) ?? 0)) return true;
     if (producer && this.#runsOf(producer, now).some(({ from, to }) => from <= sequence && sequence <= to)) return true;
     const message: ModelMessage = {
@@ -152,7 +202,8 @@ export class ModelQueue {
     }
     this.#ids.set(id, now + deduplicationMs);
     if (producer) this.#remember(producer, sequence, origin);
-    this.messages.push(message);
+    for (const each of this.messages) if (each.job?.id === job?.id) each.job = undefined;
+    this.messages.push(Object.assign(message, { job }));
     this.deliver(now);
     return true;
   }
@@ -164,9 +215,13 @@ export class ModelQueue {
   }
 
   /** The model does not follow a revision of the time-out while deliveries are held. */
-  revise({ revision = 0, maxDeliveries, backoffMs, ackTimeoutMs, deadLetter }: QueueSettings): void {
-    if (revision > (this.settings.revision ?? 0))
-      this.settings = { ...this.settings, revision, maxDeliveries, backoffMs, ackTimeoutMs, deadLetter };
+  revise(given: QueueSettings): void {
+    const { revision = 0, maxDeliveries, backoffMs, ackTimeoutMs, deadLetter } = given;
+    if (revision <= (this.settings.revision ?? 0)) return;
+    this.settings = { ...this.settings, revision, maxDeliveries, backoffMs, ackTimeoutMs, deadLetter };
+    if (this.#version() < 7 || !this.#mayHoldJobs) return;
+    for (const name of ['ttlMs', 'deduplicationMs', 'maxPriority', 'maxLength', 'maxBytes', 'overflow'] as const)
+      if (given[name] !== undefined) this.settings = { ...this.settings, [name]: given[name] };
   }
 
   refuse(producer: string, sequence: number, { now, version, session }: Origin): void {
@@ -177,8 +232,9 @@ export class ModelQueue {
 
   /** Delivers the next eligible message to the consumer `holder`. */
   take(holder: string, now: number, place?: Place): ModelMessage | undefined {
+    const isWorker = this.consumers.some((each) => each.holder === holder && each.isWorker);
     const busy = this.messages.filter(
-      (each) => (each.holder ?? holder) !== holder || (each.due > 0 && each.failures > 0),
+      (each) => (each.holder !== undefined && (isWorker || each.holder !== holder)) || isInBackoff(each),
     );
     const isFree = (group: number): boolean => {
       const last = this.consumers.find((each) => each.holder === this.sticky.get(group))?.holder ?? holder;
@@ -218,21 +274,23 @@ export class ModelQueue {
     this.#spareBytes += bodySize;
   }
 
-  settle(message: ModelMessage, outcome: Outcome, now: number): void {
+  settle(message: ModelMessage, outcome: Outcome, now: number, isExcused = false): void {
     const { maxDeliveries = Infinity, backoffMs = [0] } = this.settings;
     Object.assign(message, { holder: undefined, deadline: Infinity, isPinned: false, isHandedOver: false });
     this.#noteSettlement(now);
     if (outcome === 'interrupted') {
       message.interruptions++;
       this.spare(message);
-    } else if (outcome !== 'unseen') message.failures++;
+    } else if (isExcused && this.#version() >= 7) message.interruptions++;
+    else if (outcome !== 'unseen') message.failures++;
     if (outcome === 'postpone' && !this.settings.tickets) Object.assign(message, { seq: ++this.seq, priority: 0 });
+    const hasFailed = outcome !== 'unseen' && outcome !== 'interrupted' && !(isExcused && this.#version() >= 7);
     const backoff =
       outcome === 'release' || outcome === 'postpone' ? (backoffMs[message.failures - 1] ?? backoffMs.at(-1)!) : 0;
     const delayMs = typeof outcome === 'number' ? outcome : backoff;
     if (outcome === 'ack') this.#remove(message);
     else if (outcome === 'reject') this.#remove(message, 'rejected');
-    else if (message.failures >= maxDeliveries) this.#remove(message, 'delivery-limit');
+    else if (hasFailed && message.failures >= maxDeliveries) this.#remove(message, 'delivery-limit');
     else if (message.expiresAt <= now) this.#remove(message, 'expired');
     else if (delayMs > 0) message.due = Math.min(now + delayMs, message.expiresAt);
     else this.#comeBack(message);
@@ -241,7 +299,7 @@ export class ModelQueue {
   advance(now: number): void {
     for (const message of this.held)
       if (message.deadline <= now && !message.isPinned) this.settle(message, 'release', now);
-    for (const message of this.delayed) if (message.due <= now && message.failures > 0) this.#comeBack(message);
+    for (const message of this.delayed) if (message.due <= now && isInBackoff(message)) this.#comeBack(message);
     this.#expire(now);
     for (const message of this.delayed.filter(({ due }) => due <= now)) {
       message.expiresAt += now - message.due;
@@ -254,7 +312,7 @@ export class ModelQueue {
   deliver(now: number): void {
     while (this.#deliverOne(now));
     this.#expire(now);
-    const dropsHead = (this.settings.overflow ?? 'drop-head') === 'drop-head';
+    const dropsHead = this.#overflow === 'drop-head';
     while (dropsHead && this.#exceeds(-this.#spareCount, -this.#spareBytes)) this.#remove(this.#head, 'overflow');
     while (this.#deliverOne(now));
     const { maxLength = Infinity, maxBytes = Infinity } = this.settings;
@@ -321,7 +379,12 @@ export class ModelQueue {
 
   #remove(message: ModelMessage, reason?: DeadLetterReason): void {
     this.messages = this.messages.filter((each) => each !== message);
-    if (reason !== undefined && this.settings.deadLetter !== undefined)
+    const isFailedJob = this.isJobQueue && (reason === 'rejected' || reason === 'delivery-limit');
+    if (reason !== undefined && (isFailedJob || this.settings.deadLetter !== undefined))
       this.deadLetters.push(`${message.offset} ${reason}`);
   }
+}
+
+function isInBackoff({ due, failures, interruptions }: ModelMessage): boolean {
+  return due > 0 && failures + interruptions > 0;
 }

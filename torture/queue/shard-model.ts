@@ -9,6 +9,7 @@ import {
   type Envelope,
   MAX_SHARDS,
   type Outcome,
+  type PublishAnswer,
   type Settlement,
   type ShardCommand,
 } from '../../src/queue/shard/shard-commands.js';
@@ -19,7 +20,7 @@ import type { WorkerStep } from '../../src/queue/shard/worker-sessions.js';
 import { type ModelConsumer, type ModelMessage, ModelQueue, type Origin } from './queue-model.js';
 
 /** The model's answer to a command; undefined if it predicts none. */
-export type Answer = boolean | number | 'UNKNOWN_QUEUE' | 'QUEUE_FULL' | 'duplicate' | undefined;
+export type Answer = PublishAnswer | number | undefined;
 
 interface Published {
   readonly queues: readonly number[];
@@ -32,6 +33,7 @@ interface Settled {
   readonly queue: ModelQueue;
   readonly message: ModelMessage;
   readonly outcome: Outcome;
+  readonly isExcused: boolean | undefined;
 }
 
 export class ShardModel {
@@ -57,6 +59,7 @@ export class ShardModel {
   advance(now: number, version: number): void {
     this.#version = version;
     this.#now = now;
+    for (const id of this.#workers.values()) this.#makeWorkers(`${id}/`);
     for (const [id, queue] of this.queues) {
       const isUsed = queue.consumers.length > 0 || (version >= 5 && queue.held.length > 0);
       const { usedAt } = queue;
@@ -95,6 +98,13 @@ export class ShardModel {
     return answer;
   }
 
+  /** @param prefix of the consumers' names */
+  #makeWorkers(prefix: string, isWhole = false): void {
+    for (const queue of this.queues.values())
+      for (const consumer of queue.consumers)
+        if (isWhole ? consumer.holder === prefix : consumer.holder.startsWith(prefix)) consumer.isWorker = queue.mark();
+  }
+
   #stepWorker(key: string, step: WorkerStep, entry: Entry, engine: ShardState): void {
     if (step[0] === 'open' && !this.#workers.has(key)) this.#workers.set(key, entry.offset);
     const id = this.#workers.get(key);
@@ -107,7 +117,9 @@ export class ShardModel {
     if (step[0] === 'run') {
       const [, command] = step;
       const isRepeat = command[0] === 'consume' && consumers.some(({ holder }) => holder === `${id}/${command[2]}`);
-      return void (isRepeat || this.apply(command, inSession, engine));
+      const asWorker =
+        command[0] === 'consume' && ([command[0], command[1], command[2], { ...command[3], isWorker: true }] as const);
+      return void (isRepeat || this.apply(asWorker || command, inSession, engine));
     }
     for (const consumer of consumers) consumer.isAway = step[0] !== 'back';
     const unsent = step[0] === 'back' ? [] : Array.from(engine.holds.values(step[1] + 1), ({ number }) => number);
@@ -122,6 +134,15 @@ export class ShardModel {
     if (command[0] === 'publish' || command[0] === 'move' || command[0] === 'stage') {
       const [, queues, envelope] = command;
       const published = { queues, envelope, offset, size: envelope[0] * CHUNK_BYTES + body!.length };
+      if (command[0] === 'publish' && command[5] !== undefined && this.#version >= 7) {
+        const digest = command[5];
+        const answers = queues.map((id) =>
+          this.queues.get(id)?.publishJob(offset, published.size, envelope, this.#origin, digest),
+        );
+        return (
+          (['QUEUE_FULL', 'DUPLICATE_ID', false, 'duplicate'] as const).find((each) => answers.includes(each)) ?? true
+        );
+      }
       if (command[0] === 'publish') {
         const repeated = command[4] ? queues.filter((id) => this.queues.get(id)?.isDuplicate(envelope, this.#now)) : [];
         const isAccepted = this.#publish(published, false);
@@ -148,6 +169,7 @@ export class ShardModel {
       this.#publish({ queues: [command[1]], envelope, offset, size: chunks * CHUNK_BYTES + body!.length }, true);
       return this.queues.get(command[1])?.seq;
     }
+    if (command[0] === 'removeJob') return this.queues.get(command[1])?.removeJob(command[2]);
     if (command[0] === 'redeem') return this.queues.get(command[1])?.redeem(command[2], command[3], this.#now);
     if (command[0] === 'prepare') {
       const [, id, shards, _staged, settlements] = command;
@@ -192,6 +214,7 @@ export class ShardModel {
       const message = this.#use(queue)?.take(`${session}/${consumer}`, now, place);
       if (message !== undefined) Object.assign(message, { client, isHandedOver: client !== undefined });
     }
+    if (command[0] === 'work') this.#makeWorkers(`${session}/${command[1]}`, true);
     if (command[0] === 'takeOver') this.#takeOver(command[1], command[2]);
     if (command[0] === 'consume') {
       const consumers = this.queues.get(command[1])?.consumers;
@@ -202,6 +225,7 @@ export class ShardModel {
         const lower = takesOver ? consumers.findIndex(({ priority }) => priority < added.priority) : -1;
         consumers.splice(lower < 0 ? consumers.length : lower, 0, added);
         if (added.isSingle) sticky.clear();
+        if (added.isWorker) added.isWorker = this.queues.get(command[1])!.mark();
         this.queues.get(command[1])!.deleteAt = Infinity;
       }
     }
@@ -346,22 +370,22 @@ export class ShardModel {
 
   /** The deliveries that the session holds and may settle. */
   #held(settlements: readonly Settlement[], session: number, engine: ShardState): Settled[] {
-    return settlements.flatMap(([outcome, numbers]) =>
+    return settlements.flatMap(([outcome, numbers, isExcused]) =>
       numbers.flatMap((number) => {
         const hold = engine.holds.get(number);
         const queue = hold && this.queues.get(hold.queue.queue.id);
         const message = queue?.held.find(({ offset }) => offset === hold!.message.offset);
         return message?.holder?.startsWith(`${session}/`) && !message.isPinned
-          ? [{ queue: queue!, message, outcome }]
+          ? [{ queue: queue!, message, outcome, isExcused }]
           : [];
       }),
     );
   }
 
   #settle(settled: readonly Settled[]): void {
-    for (const { queue, message, outcome } of settled) {
+    for (const { queue, message, outcome, isExcused } of settled) {
       if (message.holder !== undefined && [...this.queues.values()].includes(queue))
-        queue.settle(message, outcome, this.#now);
+        queue.settle(message, outcome, this.#now, isExcused);
     }
     this.#deliver();
   }

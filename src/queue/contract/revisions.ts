@@ -7,14 +7,29 @@ import type { NodeEvent } from '../../main.js';
 import type { Queue, QueueSettings } from './types.js';
 
 export const REVISABLE = ['maxDeliveries', 'backoffMs', 'ackTimeoutMs', 'deadLetter'] as const;
+/** A revision changes these only if it has them, and only in a queue that may hold jobs. */
+export const OPTIONALLY_REVISED = [
+  'ttlMs',
+  'deduplicationMs',
+  'maxPriority',
+  'maxLength',
+  'maxBytes',
+  'overflow',
+] as const;
 /** Bounds the warnings that are remembered, for a program that declares many queues. */
 const MAX_WARNED = 1000;
 
-/** A revision has all of these fields. One that is undefined removes the setting. */
-export type Revision = Pick<QueueSettings, 'revision' | (typeof REVISABLE)[number]>;
+/** A revision has all fields of `REVISABLE`. One that is undefined removes the setting. */
+export type Revision = Pick<QueueSettings, 'revision' | (typeof REVISABLE | typeof OPTIONALLY_REVISED)[number]>;
 
 export function revisionOf({ revision, maxDeliveries, backoffMs, ackTimeoutMs, deadLetter }: QueueSettings): Revision {
   return { revision, maxDeliveries, backoffMs, ackTimeoutMs, deadLetter };
+}
+
+export function optionallyRevised(settings: QueueSettings): Revision {
+  return Object.fromEntries(
+    OPTIONALLY_REVISED.flatMap((name) => (settings[name] === undefined ? [] : [[name, settings[name]]])),
+  );
 }
 
 /** A broker relies on its router getting every message that leaves the queue, so such a queue changes only through policies. */

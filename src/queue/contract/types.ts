@@ -138,6 +138,8 @@ export interface Queue {
   readonly settings: QueueSettings;
   /** The id of the queue's `QueueOwner`, if the queue is exclusive. The broker decides what other clients may do with it. */
   readonly owner: string | undefined;
+  /** Only the queue's shard sets this: see job-queues.ts. @internal */
+  readonly isJobQueue?: true;
 }
 
 /** The counts of a queue at one moment. */

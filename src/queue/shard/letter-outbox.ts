@@ -8,7 +8,7 @@
  */
 import { BlockMemory } from './block-memory.js';
 import { MessageList } from './message-list.js';
-import { HAS_DETAIL, type MessageRef } from './message-ref.js';
+import { type MessageRef, REASON_FLAGS } from './message-ref.js';
 import { type LetterTag, type Round, shardOf } from './shard-commands.js';
 import { DEAD_LETTER_REASONS } from '../contract/message-format.js';
 import type { DeadLetterReason, Queue } from '../contract/types.js';
@@ -61,7 +61,7 @@ export class LetterOutbox {
   add(queue: Queue, message: MessageRef, reason: DeadLetterReason): void {
     message.seq = ++this.last;
     message.due = 0;
-    message.reason = DEAD_LETTER_REASONS.indexOf(reason) | (message.reason & HAS_DETAIL);
+    message.reason = DEAD_LETTER_REASONS.indexOf(reason) | (message.reason & REASON_FLAGS);
     this.sourceOf(queue).letters.add(message);
   }
 
@@ -128,5 +128,5 @@ export class LetterOutbox {
 }
 
 export function reasonOf({ reason }: MessageRef): DeadLetterReason {
-  return DEAD_LETTER_REASONS[reason & ~HAS_DETAIL]!;
+  return DEAD_LETTER_REASONS[reason & ~REASON_FLAGS]!;
 }

@@ -34,13 +34,16 @@ export class MessageRef {
   priority = 0;
   /** The hash of the message's group; 0 without one. */
   group = 0;
-  /** For a message in the outbox, why it left its queue: an index of `DEAD_LETTER_REASONS`, plus `HAS_DETAIL`. */
+  /** For a message in the outbox, why it left its queue: an index of `DEAD_LETTER_REASONS`, plus `HAS_DETAIL` and `HAS_TIMED_OUT`. */
   reason = 0;
 }
 
 export const NO_CHUNKS: readonly number[] = [];
 /** Set in `reason` if the first of `chunks` is no piece of the message, but the text that it was rejected with. */
 export const HAS_DETAIL = 8;
+/** Set in `reason` if the job's last attempt has timed out. */
+export const HAS_TIMED_OUT = 16;
+export const REASON_FLAGS = HAS_DETAIL | HAS_TIMED_OUT;
 const FIELDS = 13;
 const SEQ = 6;
 const MAX_VARINT_BYTES = 10;

@@ -4,15 +4,18 @@
  *
  * After any change the shard calls `dispatch`, which delivers what can be delivered and enforces the limits.
  */
-import type { Revision } from '../contract/revisions.js';
+import { failedQueueOf, mayHoldJobs, withJobDefaults } from '../contract/job-queues.js';
+import { type Revision, revisionOf } from '../contract/revisions.js';
 import { invariant } from '../../main.js';
 import { type BlockMemory, messagesOf } from './block-memory.js';
+import { GroupScan } from './group-scan.js';
 import type { HeapItem } from './heap.js';
+import { JobIds } from './job-ids.js';
 import { type BlockSnapshot, firstNot, MessageList } from './message-list.js';
-import { attachDetail, MessageRef, type Piece } from './message-ref.js';
+import { attachDetail, HAS_TIMED_OUT, MessageRef, type Piece } from './message-ref.js';
 import { Producers, type ProducersHost } from './producers.js';
 import { firstMatch, forget, remember, type Selection } from './selection.js';
-import { CREDIT_BYTES, type Outcome, type Place } from './shard-commands.js';
+import { CREDIT_BYTES, type JobRefusal, type Outcome, type Place } from './shard-commands.js';
 import { heapBytes, textBytes } from '../contract/heap-bytes.js';
 import { SequenceMap } from '../contract/sequence-map.js';
 import type { DeadLetterReason, Queue, QueueAdjustment, QueueSettings, RemoteClient } from '../contract/types.js';
@@ -20,7 +23,7 @@ import { type LogTime, logTime } from '../../conventions/log-time.js';
 import { follows } from './shard-rules.js';
 import type { StoredStats } from './stored-stats.js';
 
-/** How many messages delivery may skip because their group is busy. */
+/** How many messages delivery may skip because their group is busy. A job queue's workers have no such limit. */
 const GROUP_LOOKAHEAD = 1000;
 /** The most messages that one log entry expires or makes ready; the rest follow a millisecond later. */
 const TIMER_MESSAGES = 10_000;
@@ -74,6 +77,8 @@ export interface Consumer extends Holder {
   isAway?: boolean;
   /** The sessions whose end the consumer waits for. It gets no messages meanwhile. */
   awaited?: readonly number[];
+  /** A job queue's worker, which gets no job of a group while another one is held, even by itself. */
+  isWorker?: true;
 }
 
 /** An unsettled delivery. Like `MessageRef`, it is a class so that V8 does not allocate it in the old generation. */
@@ -135,6 +140,7 @@ export interface QueueCounters {
    * excess, since it exists only because a node failed or stopped. The excess shrinks as consumers take messages.
    */
   excess?: { readonly count: number; readonly bodySize: number } | undefined;
+  isJobQueue?: true;
   /** The number of the notice that announced the queue to the topology. */
   readonly notice: number;
   nextSeq: number;
@@ -157,6 +163,8 @@ export class QueueState implements HeapItem {
   adjustment: QueueAdjustment | undefined = undefined;
   /** The queue with its revised and adjusted settings. */
   queue: Queue;
+  /** What a delivery's receiver must know beyond the declared settings, if anything. */
+  retries: Revision | undefined = undefined;
   readonly counters: QueueCounters;
   /** The ready messages of each priority that has been used, lowest first. */
   readonly lanes: MessageList[] = [];
@@ -169,6 +177,7 @@ export class QueueState implements HeapItem {
   readonly holds = new SequenceMap<Hold>();
   /** Maps each message id to the end of its deduplication window, soonest first. */
   readonly ids = new Map<string, number>();
+  readonly jobIds = new JobIds();
   /** How many messages of each group are in backoff. Such a group is not delivered. */
   readonly inBackoff = new Map<number, number>();
   readonly producers: Producers;
@@ -180,7 +189,11 @@ export class QueueState implements HeapItem {
   readonly #dues = new Map<number, number>();
   /** The holder of each group's messages, and their count. */
   readonly #owners = new Map<number, { readonly holder: Holder; count: number }>();
+  /** For the lanes from which a worker has had to skip messages. */
+  readonly #scans = new Map<MessageList, GroupScan>();
   #settings: QueueSettings;
+  /** Whether a job queue rejects at its limits only by default, so that its publishers do not expect `false`. */
+  #throwsIfFull = false;
   #settingsBytes: number;
   #idBytes = 0;
   #handedOverCount = 0;
@@ -198,14 +211,17 @@ export class QueueState implements HeapItem {
     this.#settingsBytes = heapBytes(queue);
     this.delayed = new MessageList({ memory: host.blocks });
     this.waiting = new MessageList({ memory: host.blocks });
+    if (counters.isJobQueue) this.adjust(undefined);
   }
 
   /** The queue's memory, excluding the blocks of its lists, which the shard counts. */
   get memoryBytes(): number {
-    let bytes = BYTES.queue + this.#settingsBytes + this.#idBytes + this.producers.memoryBytes;
+    let bytes =
+      BYTES.queue + this.#settingsBytes + this.#idBytes + this.jobIds.memoryBytes + this.producers.memoryBytes;
     bytes += this.lanes.length * BYTES.lane + this.consumers.length * BYTES.consumer + this.holds.size * BYTES.hold;
     bytes +=
       (this.#dues.size + this.inBackoff.size) * BYTES.entry + (this.sticky.size + this.#owners.size) * BYTES.group;
+    if (this.#scans.size > 0) for (const scan of this.#scans.values()) bytes += scan.memoryBytes;
     if (this.selections.size === 0) return bytes;
     for (const selection of this.selections) {
       for (const { candidates } of selection) bytes += candidates.length * BYTES.candidate;
@@ -248,11 +264,27 @@ export class QueueState implements HeapItem {
   }
 
   adjust(adjustment: QueueAdjustment | undefined): void {
+    const { isJobQueue } = this.counters;
+    const revised = { ...this.declared.settings, ...this.revision };
+    const settings = { ...revised, ...adjustment };
     this.adjustment = adjustment;
-    this.#settings = { ...this.declared.settings, ...this.revision, ...adjustment };
-    this.queue = { ...this.declared, settings: this.#settings };
+    this.#settings = isJobQueue ? withJobDefaults(settings) : settings;
+    this.#throwsIfFull = settings.overflow !== this.#settings.overflow;
+    this.queue = { ...this.declared, settings: this.#settings, ...(isJobQueue && { isJobQueue }) };
+    this.retries =
+      isJobQueue && revised.deadLetter === undefined
+        ? { ...this.revision, ...revisionOf(revised), deadLetter: { queue: failedQueueOf(this.declared.name).name } }
+        : this.revision;
     this.#settingsBytes =
       heapBytes(this.declared) + 2 * heapBytes(adjustment) + (this.revision ? heapBytes(this.revision) : 0);
+  }
+
+  /** Makes this a job queue, unless it is a broker's. @returns whether that has changed it */
+  markAsJobQueue(): boolean {
+    if (this.counters.isJobQueue || !mayHoldJobs(this.declared)) return false;
+    this.counters.isJobQueue = true;
+    this.adjust(this.adjustment);
+    return true;
   }
 
   /** Replaces the revisable settings. The deliveries so far keep their deadlines, since their workers know no others. */
@@ -267,9 +299,10 @@ export class QueueState implements HeapItem {
   }
 
   /** Whether `enqueue` would drop this message for its id. The retry of a message that its producer has stored is no such duplicate. */
-  isDuplicate({ id, producer, sequence }: Publication, now: number): boolean {
+  isDuplicate(publication: Publication, now: number): boolean {
+    const { id } = publication;
     if (this.#settings.deduplicationMs === undefined || id === '' || (this.ids.get(id) ?? 0) <= now) return false;
-    return producer === '' || this.producers.search(producer, sequence, now) !== 'stored';
+    return !this.#isRetry(publication, now);
   }
 
   /** The lane of a priority, which is created if it is missing. */
@@ -291,8 +324,19 @@ export class QueueState implements HeapItem {
     return (this.#settings.overflow ?? 'drop-head') !== 'drop-head' && this.#exceeds(count, bodySize);
   }
 
-  /** @param force ignores the limits @returns false if the message is refused */
-  enqueue(publication: Publication, now: number, force: boolean): boolean {
+  /** Like `enqueue`, for an application's message. */
+  enqueueJob(publication: Publication, digest: number, now: number): boolean | JobRefusal {
+    const { producer, sequence } = publication;
+    const refusal = this.#refusalOfId(publication, digest, now);
+    if (refusal === undefined)
+      return this.enqueue(publication, now, false, digest) || (this.#throwsIfFull && 'QUEUE_FULL');
+    // The sequence number counts as refused, so that a retry gets an answer of its own.
+    if (producer !== '') this.producers.refuse(producer, sequence, now);
+    return refusal;
+  }
+
+  /** @param force ignores the limits @param digest see `enqueueJob` @returns false if the message is refused */
+  enqueue(publication: Publication, now: number, force: boolean, digest?: number): boolean {
     const { deduplicationMs, maxPriority = 0, overflow } = this.#settings;
     const { id, delayMs, producer, sequence } = publication;
     const isTracked = deduplicationMs !== undefined && id !== '';
@@ -312,13 +356,14 @@ export class QueueState implements HeapItem {
     if (delayMs > 0) message.due = now + delayMs;
     if (ttlMs !== Infinity) message.expiresAt = now + delayMs + ttlMs;
     if (!force && this.refuses(1, message.bodySize)) {
-      if (overflow === 'reject-dead-letter') this.#host.deadLetter(this.queue, message, 'overflow');
+      if (overflow === 'reject-dead-letter') this.#deadLetter(message, 'overflow');
       if (producer !== '') this.producers.refuse(producer, sequence, now);
       return false;
     }
     this.published++;
     if (isTracked) this.#rememberId(id, now + deduplicationMs);
     if (producer !== '') this.producers.store(producer, sequence, highest, now, publication.isProducerUnique);
+    if (digest !== undefined && id !== '' && this.counters.isJobQueue) this.jobIds.add([id, digest, message.seq, 0]);
     if (delayMs > 0) this.#delay(message);
     else this.lane(message.priority).add(message);
     return true;
@@ -394,11 +439,8 @@ export class QueueState implements HeapItem {
 
   /** Finds the message with this ticket, and its unsettled delivery if it has one. */
   find(ticket: number): { readonly message: MessageRef; readonly hold?: Hold } | undefined {
-    const due = this.#dues.get(ticket);
-    for (const list of due === undefined ? this.lanes : [this.delayed]) {
-      const message = list.find(due ?? 0, ticket);
-      if (message !== undefined) return { message };
-    }
+    const message = this.#findWaiting(ticket, this.#dues.get(ticket) ?? 0);
+    if (message !== undefined) return { message };
     for (const hold of this.holds.values()) if (hold.message.seq === ticket) return { message: hold.message, hold };
     return undefined;
   }
@@ -411,9 +453,25 @@ export class QueueState implements HeapItem {
       this.endHold(hold, outcome, now);
       return true;
     }
-    if (message.due === 0) this.#leaveLane(this.lane(message.priority).remove(0, ticket)!);
-    else this.#endDelay(this.delayed.remove(message.due, ticket)!);
-    if (outcome === 'reject') this.#host.deadLetter(this.queue, message, 'rejected');
+    this.#removeWaiting(message);
+    if (outcome === 'reject') this.#deadLetter(message, 'rejected');
+    return true;
+  }
+
+  /** Finds the ready or delayed job with this id. */
+  findJob(id: string): MessageRef | undefined {
+    const entry = this.jobIds.waiting(id);
+    const message = entry && this.#findWaiting(entry.seq, entry.due);
+    invariant(entry === undefined || message !== undefined, 'the job of a waiting id is in its queue');
+    return message;
+  }
+
+  /** @returns false unless a ready or delayed job has this id */
+  removeJob(id: string): boolean {
+    const message = this.findJob(id);
+    if (message === undefined) return false;
+    this.#removeWaiting(message);
+    this.jobIds.delete(this.jobIds.of(message));
     return true;
   }
 
@@ -437,6 +495,8 @@ export class QueueState implements HeapItem {
     this.#host.holds.add(hold.number, hold);
     this.#host.countHold(hold, 1);
     if (hold.isHandedOver) this.#handedOverCount++;
+    const jobId = this.jobIds.of(hold.message);
+    if (jobId !== undefined) jobId.isRunning = true;
     const { group } = hold.message;
     if (group === 0) return;
     const owner = this.#owners.get(group);
@@ -453,24 +513,23 @@ export class QueueState implements HeapItem {
   /** @param detail the text that comes with a rejection */
   endHold(hold: Hold, outcome: Outcome, now: number, detail?: Piece): void {
     const { message } = hold;
-    const wasHeld = this.holds.delete(hold.number) && this.#host.holds.delete(hold.number);
-    invariant(wasHeld, 'a delivery is settled once');
-    this.#host.countHold(hold, -1);
-    if (hold.isHandedOver) this.#handedOverCount--;
-    if (follows(this.#host.level, 'settling-postpones-expiry')) this.counters.usedAt = now;
-    const consumer = this.#host.consumerOf(hold);
-    if (consumer !== undefined) consumer.held--;
-    invariant(consumer === undefined || consumer.held >= 0, 'a consumer settles only what it was given');
-    if (message.group !== 0 && --this.#owners.get(message.group)!.count === 0) this.#owners.delete(message.group);
+    this.#removeHold(hold, now);
     if (outcome === 'interrupted') {
       message.interruptions++;
       this.#allowExcess(message);
     }
     if (detail !== undefined) attachDetail(message, detail);
-    if (outcome === 'ack') this.acknowledged++;
-    else if (outcome === 'reject') this.#host.deadLetter(this.queue, message, 'rejected');
+    if (outcome === 'ack') this.#acknowledge(message);
+    else if (outcome === 'reject') this.#deadLetter(message, 'rejected');
     else if (outcome === 'unseen' || outcome === 'interrupted') this.#requeue(message, 0, now);
     else this.#fail(message, outcome, now);
+  }
+
+  /** Ends a delivery without a failure. Its message waits as in a backoff. */
+  putBack(hold: Hold, delayMs: number, now: number): void {
+    this.#removeHold(hold, now);
+    hold.message.interruptions++;
+    this.#requeue(hold.message, delayMs, now);
   }
 
   /** @returns how many messages were dropped */
@@ -482,6 +541,8 @@ export class QueueState implements HeapItem {
     this.delayed = new MessageList({ memory: this.#host.blocks });
     this.inBackoff.clear();
     this.#dues.clear();
+    this.#scans.clear();
+    this.jobIds.deleteWaiting();
     for (const selection of this.selections) selection.length = 0;
     return count;
   }
@@ -496,7 +557,7 @@ export class QueueState implements HeapItem {
       this.#host.work++;
       const lateMs = now - message.due;
       this.#endDelay(message);
-      if (message.failures > 0) {
+      if (wasDelivered(message)) {
         this.#requeue(message, 0, now);
         continue;
       }
@@ -505,7 +566,7 @@ export class QueueState implements HeapItem {
       if (this.#settings.tickets) {
         this.#returnToLane(message);
       } else {
-        message.seq = this.counters.nextSeq++;
+        this.jobIds.renumber(message, this.counters.nextSeq++);
         this.lane(message.priority).add(message);
       }
     }
@@ -522,11 +583,64 @@ export class QueueState implements HeapItem {
     for (let left = Math.max(MIN_DROPS, this.#itemsPerEntry); left > 0 && this.#mustDropHead; left--) {
       this.#host.work++;
       const head = this.#laneToDropFrom().shift()!;
-      this.#host.deadLetter(this.queue, this.#leaveLane(head), 'overflow');
+      this.#deadLetter(this.#leaveLane(head), 'overflow');
     }
     // Deliver again: dropped messages may have blocked others, by awaiting a filter or filling the group lookahead.
     if (mayDeliver && this.ready < ready) while (this.#deliverOne(now));
     this.#shrinkExcess();
+  }
+
+  #isRetry({ producer, sequence }: Publication, now: number): boolean {
+    return producer !== '' && this.producers.search(producer, sequence, now) === 'stored';
+  }
+
+  /** With `deduplicationMs`, only that decides, and it never compares two messages. */
+  #refusalOfId(publication: Publication, digest: number, now: number): JobRefusal | undefined {
+    if (publication.id === '' || this.#isRetry(publication, now)) return undefined;
+    if (this.isDuplicate(publication, now)) return 'duplicate';
+    const waiting = this.#settings.deduplicationMs === undefined ? this.jobIds.waiting(publication.id) : undefined;
+    if (waiting !== undefined) return waiting.digest === digest ? 'duplicate' : 'DUPLICATE_ID';
+    return this.jobIds.isFull ? 'QUEUE_FULL' : undefined;
+  }
+
+  #findWaiting(seq: number, due: number): MessageRef | undefined {
+    for (const list of due === 0 ? this.lanes : [this.delayed]) {
+      const message = list.find(due, seq);
+      if (message !== undefined) return message;
+    }
+    return undefined;
+  }
+
+  #removeWaiting({ due, seq, priority }: MessageRef): void {
+    if (due === 0) this.#leaveLane(this.lane(priority).remove(0, seq)!);
+    else this.#endDelay(this.delayed.remove(due, seq)!);
+  }
+
+  #removeHold(hold: Hold, now: number): void {
+    const { message } = hold;
+    const wasHeld = this.holds.delete(hold.number) && this.#host.holds.delete(hold.number);
+    invariant(wasHeld, 'a delivery is settled once');
+    this.#host.countHold(hold, -1);
+    if (hold.isHandedOver) this.#handedOverCount--;
+    if (follows(this.#host.level, 'settling-postpones-expiry')) this.counters.usedAt = now;
+    const consumer = this.#host.consumerOf(hold);
+    if (consumer !== undefined) consumer.held--;
+    invariant(consumer === undefined || consumer.held >= 0, 'a consumer settles only what it was given');
+    const jobId = this.jobIds.of(message);
+    if (jobId !== undefined) jobId.isRunning = false;
+    if (message.group === 0 || --this.#owners.get(message.group)!.count > 0) return;
+    this.#owners.delete(message.group);
+    this.#onFreed(message.group);
+  }
+
+  #acknowledge(message: MessageRef): void {
+    this.acknowledged++;
+    this.jobIds.delete(this.jobIds.of(message));
+  }
+
+  #deadLetter(message: MessageRef, reason: DeadLetterReason): void {
+    this.jobIds.delete(this.jobIds.of(message));
+    this.#host.deadLetter(this.queue, message, reason);
   }
 
   get #mustDropHead(): boolean {
@@ -597,6 +711,8 @@ export class QueueState implements HeapItem {
     if (!takesTurns && consumers[0]!.held < this.holds.size - this.#handedOverCount) return false;
     const single = takesTurns ? consumers.findIndex((each) => each.isSingle) : 0;
     const isSingle = single >= 0;
+    // All workers may take the same jobs, so one that finds none answers for the others.
+    let hasJob = true;
     for (let at = Math.max(single, 0); at < (isSingle ? single + 1 : consumers.length); at++) {
       const consumer = consumers[at]!;
       const { held, prefetch, spent, limit, priority } = consumer;
@@ -604,6 +720,7 @@ export class QueueState implements HeapItem {
         consumer.hasYielded ||
         consumer.isAway ||
         consumer.awaited?.length ||
+        (consumer.isWorker && !hasJob) ||
         (held > 0 && (spent >= limit || (prefetch > 0 && held >= prefetch)))
       )
         continue;
@@ -611,7 +728,8 @@ export class QueueState implements HeapItem {
         this.#retryAt = now - (now % QUOTA_RETRY_MS) + QUOTA_RETRY_MS;
         continue;
       }
-      const message = this.#take(consumer, consumer.selection);
+      const message = consumer.isWorker ? this.#takeJob() : this.#take(consumer, consumer.selection);
+      if (consumer.isWorker) hasJob = message !== undefined;
       if (message === undefined) continue;
       consumer.held++;
       consumer.spent += creditsOf(message);
@@ -644,6 +762,24 @@ export class QueueState implements HeapItem {
     return undefined;
   }
 
+  /** Takes the first message whose group has no delivery and no backoff. */
+  #takeJob(): MessageRef | undefined {
+    const isAnyBusy = this.#owners.size > 0 || this.inBackoff.size > 0;
+    for (let i = this.lanes.length - 1; i >= 0; i--) {
+      const lane = this.lanes[i]!;
+      if (isAnyBusy && !this.#scans.has(lane))
+        this.#scans.set(lane, new GroupScan(lane, (group) => this.#owners.has(group) || this.inBackoff.has(group)));
+      const scan = this.#scans.size === 0 ? undefined : this.#scans.get(lane);
+      const message = scan === undefined ? lane.shift() : scan.take();
+      if (message !== undefined) return message;
+    }
+    return undefined;
+  }
+
+  #onFreed(group: number): void {
+    for (const scan of this.#scans.values()) scan.onFreed(group);
+  }
+
   #takeAt(holder: Holder, [priority, seq]: Place): MessageRef | undefined {
     const lane = this.lanes.find((each) => each.priority === priority);
     const message = lane?.find(0, seq);
@@ -670,17 +806,17 @@ export class QueueState implements HeapItem {
     const delayMs = typeof outcome === 'number' ? outcome : undefined;
     // A ticket is the message's `seq`, which therefore must not change.
     if (outcome === 'postpone' && !tickets) {
-      message.seq = this.counters.nextSeq++;
+      this.jobIds.renumber(message, this.counters.nextSeq++);
       message.priority = 0;
     }
-    if (++message.failures >= maxDeliveries) this.#host.deadLetter(this.queue, message, 'delivery-limit');
+    if (++message.failures >= maxDeliveries) this.#deadLetter(message, 'delivery-limit');
     else this.#requeue(message, delayMs ?? backoffMs?.[Math.min(message.failures, backoffMs.length) - 1] ?? 0, now);
   }
 
   #requeue(message: MessageRef, delayMs: number, now: number): void {
     const expiresAt = message.expiresAt || Infinity;
     if (expiresAt <= now) {
-      this.#host.deadLetter(this.queue, message, 'expired');
+      this.#deadLetter(message, 'expired');
     } else if (delayMs === 0) {
       this.#returnToLane(message);
     } else {
@@ -691,7 +827,9 @@ export class QueueState implements HeapItem {
   }
 
   #returnToLane(message: MessageRef): void {
-    this.lane(message.priority).add(message);
+    const lane = this.lane(message.priority);
+    lane.add(message);
+    this.#scans.get(lane)?.onReturned(message);
     for (const selection of this.selections) remember(selection, message, false);
   }
 
@@ -703,6 +841,8 @@ export class QueueState implements HeapItem {
 
   #delay(message: MessageRef): void {
     if (this.#settings.tickets) this.#dues.set(message.seq, message.due);
+    const jobId = this.jobIds.of(message);
+    if (jobId !== undefined) jobId.due = message.due;
     this.delayed.add(message);
   }
 
@@ -710,7 +850,9 @@ export class QueueState implements HeapItem {
   #endDelay(message: MessageRef): void {
     this.#dues.delete(message.seq);
     message.due = 0;
-    if (message.failures > 0) this.#countBackoff(message.group, -1);
+    const jobId = this.jobIds.of(message);
+    if (jobId !== undefined) jobId.due = 0;
+    if (wasDelivered(message)) this.#countBackoff(message.group, -1);
   }
 
   #countBackoff(group: number, change: 1 | -1): void {
@@ -719,6 +861,7 @@ export class QueueState implements HeapItem {
     invariant(count >= 0, 'a group leaves its backoff as often as it enters it');
     if (count === 0) this.inBackoff.delete(group);
     else this.inBackoff.set(group, count);
+    if (count === 0) this.#onFreed(group);
   }
 
   #expire(now: number, limit: number): void {
@@ -727,7 +870,7 @@ export class QueueState implements HeapItem {
       const lane = this.lanes[i]!;
       while (lane.expiry <= now && count < limit) {
         const expired = lane.expire(now);
-        for (const message of expired) this.#host.deadLetter(this.queue, this.#leaveLane(message), 'expired');
+        for (const message of expired) this.#deadLetter(this.#leaveLane(message), 'expired');
         count += expired.length;
         this.#host.work += expired.length;
       }
@@ -749,6 +892,8 @@ export class QueueState implements HeapItem {
         this.counters.timeoutAt = Math.min(this.counters.timeoutAt, deadline);
         return;
       }
+      const isLast = hold.message.failures + 1 >= (this.#settings.maxDeliveries ?? Infinity);
+      if (isLast && this.counters.isJobQueue) hold.message.reason |= HAS_TIMED_OUT;
       this.endHold(hold, 'release', now);
     }
   }
@@ -770,6 +915,11 @@ export class QueueState implements HeapItem {
       this.#idBytes -= BYTES.id + textBytes(id);
     }
   }
+}
+
+/** If such a message is delayed, it is in a backoff: it keeps its place, and blocks its group. */
+function wasDelivered({ failures, interruptions }: MessageRef): boolean {
+  return failures + interruptions > 0;
 }
 
 function creditsOf({ size }: MessageRef): number {

@@ -37,7 +37,8 @@ export type Envelope = readonly [
  * message: it becomes a redelivery, but the delivery has not failed either.
  */
 export type Outcome = 'ack' | 'reject' | 'release' | 'postpone' | 'unseen' | 'interrupted' | number;
-export type Settlement = readonly [outcome: Outcome, deliveries: number[]];
+/** With `isExcused`, a release after a delay counts as an interruption, and not as a failure. */
+export type Settlement = readonly [outcome: Outcome, deliveries: number[], isExcused?: true];
 
 /** How much memory a session's unsettled deliveries may take on its node: see session-holds.ts. */
 export interface HoldQuota {
@@ -61,6 +62,18 @@ export interface ConsumerSettings {
   readonly client?: RemoteClient;
   /** The consumer gets nothing until these sessions have ended, or until `resume`. */
   readonly awaited?: readonly number[];
+  /** A node's worker. Every consumer of a client's worker session is a worker too. */
+  readonly isWorker?: boolean;
+}
+
+/** Why a job queue has not stored a job: it has that job, it has another one with that id, or it is full and has no `overflow`. */
+export type JobRefusal = 'duplicate' | 'DUPLICATE_ID' | 'QUEUE_FULL';
+export type PublishAnswer = boolean | 'UNKNOWN_QUEUE' | JobRefusal;
+
+/** The answer for a message that went to several queues. */
+export function worstOf(answers: readonly PublishAnswer[]): PublishAnswer {
+  const worstFirst = ['UNKNOWN_QUEUE', 'QUEUE_FULL', 'DUPLICATE_ID', false, 'duplicate'] as const;
+  return worstFirst.find((each) => answers.includes(each)) ?? true;
 }
 
 /** The arguments and the answer of each command. Consumer ids are chosen by the session; `notice` is the number of a `Notice`. */
@@ -103,6 +116,7 @@ export interface ShardCommands {
   /**
    * @param needsQueues whether to report a deleted queue; the others get the message either way.
    * @param reportsDuplicate whether to report that a queue has dropped the message for its id.
+   * @param jobDigest set if an application has published the message: 48 bits of its hash, or 0 if it has no id.
    * @returns false if a queue was full
    */
   publish(
@@ -110,7 +124,10 @@ export interface ShardCommands {
     envelope: Envelope,
     needsQueues?: boolean,
     reportsDuplicate?: boolean,
-  ): boolean | 'UNKNOWN_QUEUE' | 'duplicate';
+    jobDigest?: number,
+  ): PublishAnswer;
+  /** Removes the ready or delayed job with this id. @returns false if there is none */
+  removeJob(queue: number, id: string): boolean | ShardErrorCode;
   /** @returns the message's ticket; 0 if the log refused a piece */
   deposit(queue: number, envelope: Envelope): number | ShardErrorCode;
   /**
@@ -134,6 +151,8 @@ export interface ShardCommands {
   attach(): FeedPosition;
   quota(quota: HoldQuota): void;
   consume(queue: number, consumer: number, settings: ConsumerSettings): null | ShardErrorCode;
+  /** Sets `isWorker` for a consumer that started before version 7. @returns false if it is too early for that */
+  work(consumer: number): boolean;
   /** Sets the remote client of a consumer that started before version 5, and of its unsettled deliveries. It needs version 6. */
   identify(consumer: number, client: RemoteClient): void;
   /** Cancels the consumers of the client's earlier connections to this queue, and interrupts their deliveries. */

@@ -1,4 +1,5 @@
 /** The state machine of a shard: its state, the reads of it, and signals for the code on this node that waits for changes. */
+import { mayHoldJobs, sourceByName } from '../contract/job-queues.js';
 import type { Revision } from '../contract/revisions.js';
 import type { WorkerSession } from './worker-sessions.js';
 import type { Entry, PartedStateMachine, SessionInfo } from '../../main.js';
@@ -43,6 +44,8 @@ export type ShardQuestion =
   | readonly ['stats', queues: number[], withUsage?: boolean]
   | readonly ['peek', queue: number, count: number]
   | readonly ['find', queue: number, ticket: number]
+  | readonly ['findJob', queue: number, id: string]
+  | readonly ['isTarget', name: string]
   | readonly ['browse', queue: number, withHeld: boolean, from: BrowsePosition | undefined]
   | readonly ['holders', { readonly session: number }]
   // A leader ignores `now`, which nodes of 0.8.0 still send.
@@ -89,6 +92,11 @@ export interface BrowsePosition {
   readonly after: Place;
   /** Browsing stops before this `seq`, which leaves out messages published after the first page. */
   readonly end: number;
+}
+
+/** The job with an id, if there is one. */
+export interface FoundJob extends BrowsePage {
+  readonly dueAt?: WallTime;
 }
 
 /** A page of browsed messages. An empty page is the last. */
@@ -187,9 +195,18 @@ export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, S
 
   answer(
     question: ShardQuestion,
-  ): (DatedStats | undefined)[] | MessageRow[] | HolderRow[] | BrowsePage | [unknown] | ShardErrorCode | null {
+  ):
+    | (DatedStats | undefined)[]
+    | MessageRow[]
+    | HolderRow[]
+    | BrowsePage
+    | [unknown]
+    | ShardErrorCode
+    | boolean
+    | null {
     const { queues } = this.state;
     if (question[0] === 'rehearse') return this.rehearse(question[1].command);
+    if (question[0] === 'isTarget') return isDeadLetterTarget(this.state, question[1]);
     const dateOf = this.#clock.converter();
     if (question[0] === 'holders') return holdersOf(this.state, question[1].session, dateOf);
     if (question[0] === 'inspect') return inspect(queues.get(question[1].queue), question[1], dateOf);
@@ -208,6 +225,7 @@ export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, S
       const found = state.find(ticket);
       return found === undefined ? [] : [rowOf(found.message, dateOf)];
     }
+    if (question[0] === 'findJob') return foundJob(state.findJob(question[2]), dateOf);
     const head: BrowsePosition = { after: [Infinity, 0], end: state.counters.nextSeq };
     if (question[0] === 'peek') {
       const [, , messages] = question;
@@ -247,7 +265,7 @@ export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, S
       if (rows.length >= FEED.messages || (bytes >= FEED.bytes && !isRepeat))
         return { rows, after: rows.at(-1)![0], heldBytes, ...listed(revisions) };
       rows.push([hold.number, hold.id, hold.spent, rowOf(hold.message, dateOf)]);
-      if (hold.queue.revision !== undefined) revisions = (revisions ?? new Map()).set(hold.id, hold.queue.revision);
+      if (hold.queue.retries !== undefined) revisions = (revisions ?? new Map()).set(hold.id, hold.queue.retries);
       if (!isRepeat) bytes += hold.message.size;
       lastOffset = hold.message.offset;
     }
@@ -329,6 +347,22 @@ function holdersOf({ holds }: ShardState, session: number, dateOf: DateOf): Hold
     else row[1]++;
   }
   return [...rows.values()];
+}
+
+/** Whether the dead letters or failed jobs of one of the shard's queues would go to a queue of this name. */
+function isDeadLetterTarget({ queues }: ShardState, name: string): boolean {
+  const source = sourceByName(name);
+  for (const { queue, declared } of queues.values()) {
+    const { deadLetter } = queue.settings;
+    if (deadLetter === undefined && queue.name === source && mayHoldJobs(declared)) return true;
+    if (deadLetter !== undefined && 'queue' in deadLetter && deadLetter.queue === name) return true;
+  }
+  return false;
+}
+
+function foundJob(message: MessageRef | undefined, dateOf: DateOf): FoundJob {
+  const rows = message === undefined ? [] : [rowOf(message, dateOf)];
+  return { rows, end: 0, ...(message?.due && { dueAt: dateOf(logTime(message.due)) }) };
 }
 
 /** Lists a page of a queue's messages; null if the queue has been deleted. */

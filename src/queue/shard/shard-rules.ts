@@ -7,7 +7,7 @@
 import { type ReplayLevel, replayRules } from '../../conventions/replay-rules.js';
 
 /** The feature level that each version needs, from version 1 on. */
-export const VERSION_LEVELS: readonly number[] = [4, 5, 6, 7, 10, 11];
+export const VERSION_LEVELS: readonly number[] = [4, 5, 6, 7, 10, 11, 13];
 
 const RULES = {
   /** `move` heeds `needsQueue`. */
@@ -34,6 +34,12 @@ const RULES = {
   'settling-postpones-expiry': 5,
   /** A full queue drops its oldest message, instead of the first of its highest priority. */
   'oldest-dropped': 6,
+  /** A worker or a job marks its queue as a job queue (contract/job-queues.ts). Only marked queues have the rules of one. */
+  'job-queues': 7,
+  /** `settle` heeds `isExcused`. */
+  'releases-excused': 7,
+  /** A revision also changes the settings in `OPTIONALLY_REVISED`. */
+  'limits-revised': 7,
 };
 
 export type ShardLevel = ReplayLevel<keyof typeof RULES>;

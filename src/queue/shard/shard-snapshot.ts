@@ -4,6 +4,7 @@
  */
 import type { Revision } from '../contract/revisions.js';
 import type { WorkerSession } from './worker-sessions.js';
+import type { StoredJobId } from './job-ids.js';
 import { type BlockSnapshot, MessageList } from './message-list.js';
 import { packRefs, unpackRefs } from './message-ref.js';
 import {
@@ -45,6 +46,7 @@ interface Items {
   ready: readonly [priority: number, block: BlockSnapshot];
   delayed: BlockSnapshot;
   id: readonly [id: string, until: number];
+  jobId: StoredJobId;
   resting: readonly [group: number, count: number];
   producer: readonly [producer: string, last: LastRun];
   archive: Float64Array;
@@ -103,6 +105,7 @@ export function* snapshotOf(state: ShardState): Iterable<StatePart> {
     delayed,
     waiting,
     ids,
+    jobIds,
     inBackoff,
     producers,
     sticky,
@@ -120,6 +123,7 @@ export function* snapshotOf(state: ShardState): Iterable<StatePart> {
     yield* parts('delayed', delayed.snapshot());
     yield* parts('waiting', waiting.snapshot());
     yield* parts('id', ids);
+    yield* parts('jobId', jobIds.snapshot());
     yield* parts('resting', inBackoff);
     yield* parts('producer', producers.recent);
     yield* parts('sticky', sticky);
@@ -183,6 +187,7 @@ export function restorerOf(state: ShardState): (part: StatePart) => void {
     ready: ([priority, block]) => current.lane(priority).restore(block),
     delayed: (block) => current.restoreDelayed(block),
     id: ([id, until]) => current.addId(id, until),
+    jobId: (stored) => current.jobIds.add(stored),
     resting: ([group, count]) => current.inBackoff.set(group, count),
     producer: ([producer, last]) => current.producers.restore(producer, last),
     archive: (rows) => state.archive.restore(rows),

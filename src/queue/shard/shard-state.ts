@@ -6,7 +6,8 @@
 import type { LogTime } from '../../conventions/log-time.js';
 import { type Entry, invariant } from '../../main.js';
 import { ownBuffers } from '../contract/own-buffers.js';
-import { isRevisable, revisionOf } from '../contract/revisions.js';
+import { mayHoldJobs } from '../contract/job-queues.js';
+import { isRevisable, optionallyRevised, revisionOf } from '../contract/revisions.js';
 import { SequenceMap } from '../contract/sequence-map.js';
 import type { DeadLetterReason, Queue, QueueAdjustment, QueueSettings, RemoteClient } from '../contract/types.js';
 import { BlockMemory } from './block-memory.js';
@@ -37,9 +38,11 @@ import {
   MAX_SHARDS,
   type Notice,
   type Outcome,
+  type PublishAnswer,
   type Settlement,
   type ShardCommand,
   type ShardErrorCode,
+  worstOf,
 } from './shard-commands.js';
 import { follows, replayLevel, type ShardLevel } from './shard-rules.js';
 import { type WorkerCommand, type WorkerSession, WorkerSessions, type WorkerStep } from './worker-sessions.js';
@@ -185,21 +188,21 @@ export class ShardState implements QueueHost {
       if (index === 0) session.chunks = [];
       session.chunks.push(offset);
     },
-    publish: ([, queues, envelope, needsQueues, reportsDuplicate], session, entry) => {
+    publish: ([, queues, envelope, needsQueues, reportsDuplicate, jobDigest], session, entry) => {
       const publication = publicationOf(session, queues, envelope, entry);
       if (publication !== undefined) {
-        const repeated =
-          reportsDuplicate && queues.filter((id) => this.queues.get(id)?.isDuplicate(publication, entry.time));
-        const isAccepted = this.#publish(publication, false);
-        // The sequence number counts as refused, so that a retry is told of the duplicate again.
-        if (repeated) this.#refuse(repeated, publication.producer, publication.sequence);
+        const answer =
+          jobDigest !== undefined && follows(this.level, 'job-queues')
+            ? this.#publishJob(publication, jobDigest)
+            : this.#publishMessage(publication, reportsDuplicate);
         if (needsQueues && !this.#hasAll(queues)) return 'UNKNOWN_QUEUE';
-        return isAccepted && repeated && repeated.length > 0 ? 'duplicate' : isAccepted;
+        return answer;
       }
       const [_chunks, _bodySize, _priority, _ttlMs, _delayMs, _group, _id, producer, sequence] = envelope;
       this.#refuse(queues, producer ?? '', sequence ?? 0);
       return false;
     },
+    removeJob: ([, queue, id]) => this.#change(queue, (state) => state.removeJob(id)),
     deposit: ([, queue, envelope], session, entry) => {
       const publication = publicationOf(session, [queue], envelope, entry);
       return this.#change(queue, (state) => {
@@ -229,6 +232,11 @@ export class ShardState implements QueueHost {
     },
     consume: ([, queue, consumer, settings], session) =>
       this.#change(queue, (state) => this.#consume(state, session, consumer, settings)),
+    work: ([, id], { consumers }) => {
+      if (!follows(this.level, 'job-queues')) return false;
+      this.#makeWorkers(consumers.has(id) ? [consumers.get(id)!] : []);
+      return true;
+    },
     identify: ([, consumer, client], session) => this.#identify(session.consumers.get(consumer), client),
     takeOver: ([, queue, client]) => this.#change(queue, (state) => void this.#takeOver(state, client)),
     flow: ([, consumer, prefetch, limit], session) => this.#flow(session.consumers.get(consumer), prefetch, limit),
@@ -322,13 +330,33 @@ export class ShardState implements QueueHost {
   }
 
   #begin({ time, version }: Entry): void {
+    const hadJobQueues = follows(this.level, 'job-queues');
     this.#now = time;
     this.level = replayLevel(version);
-    if (follows(this.level, 'work-limited-per-ms')) {
-      if (time === this.workAt) return;
-      this.workAt = time;
+    const sharesWork = follows(this.level, 'work-limited-per-ms');
+    if (!sharesWork || time !== this.workAt) this.work = 0;
+    if (sharesWork) this.workAt = time;
+    if (hadJobQueues || !follows(this.level, 'job-queues')) return;
+    // The clients' workers began under an earlier version. A replica that has restored a later snapshot comes here too, and changes nothing.
+    this.#makeWorkers([...this.workers.values()].flatMap(({ id }) => [...this.sessions.get(id)!.consumers.values()]));
+  }
+
+  /** Gives running consumers the rules of workers, and marks their queues. */
+  #makeWorkers(consumers: readonly Consumer[]): void {
+    const changed = new Set<QueueState>();
+    for (const consumer of consumers) {
+      const state = this.queues.get(consumer.queue)!;
+      if (consumer.isWorker || !this.#markAsJobQueue(state)) continue;
+      consumer.isWorker = true;
+      changed.add(state);
     }
-    this.work = 0;
+    for (const state of [...changed].sort((a, b) => a.queue.id - b.queue.id)) this.#changed(state);
+  }
+
+  /** @returns false if the queue is a broker's */
+  #markAsJobQueue(state: QueueState): boolean {
+    if (state.markAsJobQueue()) this.#retarget(state);
+    return state.counters.isJobQueue === true;
   }
 
   wake(entry: Entry): void {
@@ -470,7 +498,8 @@ export class ShardState implements QueueHost {
   }
 
   deadLetter(queue: Queue, message: MessageRef, reason: DeadLetterReason): void {
-    if (queue.settings.deadLetter !== undefined) this.outbox.add(queue, message, reason);
+    const isFailedJob = queue.isJobQueue && (reason === 'rejected' || reason === 'delivery-limit');
+    if (isFailedJob || queue.settings.deadLetter !== undefined) this.outbox.add(queue, message, reason);
   }
 
   #change<T>(id: number, change: (state: QueueState) => T): T | ShardErrorCode {
@@ -531,7 +560,9 @@ export class ShardState implements QueueHost {
 
   #revise(state: QueueState, settings: QueueSettings): boolean {
     if (!isRevising(state, settings)) return false;
-    state.revise(revisionOf(settings));
+    const changesLimits = follows(this.level, 'limits-revised') && mayHoldJobs(state.declared);
+    const limits = changesLimits && { ...optionallyRevised(state.revision ?? {}), ...optionallyRevised(settings) };
+    state.revise({ ...revisionOf(settings), ...limits });
     this.#retarget(state);
     return true;
   }
@@ -547,7 +578,7 @@ export class ShardState implements QueueHost {
   /** Sends the dead letters that have not left yet to the queue's new target. Without one, they keep the old. */
   #retarget({ queue }: QueueState): void {
     const source = this.outbox.sources.get(queue.id);
-    if (source !== undefined && queue.settings.deadLetter !== undefined) source.queue = queue;
+    if (source !== undefined && (queue.settings.deadLetter !== undefined || queue.isJobQueue)) source.queue = queue;
   }
 
   #adopt({ counters }: QueueState, session: Session, owner: string, connection: number): AnswerOf<'adopt'> {
@@ -642,6 +673,29 @@ export class ShardState implements QueueHost {
     return this.last.notice;
   }
 
+  #publishMessage(publication: Publication, reportsDuplicate: boolean | undefined): PublishAnswer {
+    const { queues, producer, sequence } = publication;
+    const repeated =
+      reportsDuplicate && queues.filter((id) => this.queues.get(id)?.isDuplicate(publication, this.#now));
+    const isAccepted = this.#publish(publication, false);
+    // The sequence number counts as refused, so that a retry is told of the duplicate again.
+    if (repeated) this.#refuse(repeated, producer, sequence);
+    return isAccepted && repeated && repeated.length > 0 ? 'duplicate' : isAccepted;
+  }
+
+  #publishJob(publication: Publication, digest: number): PublishAnswer {
+    let worst: PublishAnswer = true;
+    for (const id of publication.queues) {
+      const state = this.queues.get(id);
+      if (state === undefined) continue;
+      this.#markAsJobQueue(state);
+      const answer = state.enqueueJob(publication, digest, this.#now);
+      if (answer !== true) worst = worstOf([worst, answer]);
+      this.#changed(state);
+    }
+    return worst;
+  }
+
   #publish(publication: Publication, force: boolean): boolean {
     let isAccepted = true;
     for (const id of publication.queues) {
@@ -657,6 +711,8 @@ export class ShardState implements QueueHost {
     const [first] = state.consumers;
     if (first !== undefined && (first.isExclusive || settings.isExclusive)) return 'QUEUE_IN_USE';
     const { prefetch, priority, isExclusive, isSingle = false, isFiltered, limit, client, awaited } = settings;
+    const isOfWorker = settings.isWorker || this.workers.withId(session.id) !== undefined;
+    const isWorker = isOfWorker && follows(this.level, 'job-queues') && this.#markAsJobQueue(state);
     const selection = isFiltered ? [] : undefined;
     const queue = state.queue.id;
     const consumer = {
@@ -673,6 +729,7 @@ export class ShardState implements QueueHost {
       held: 0,
       ...(client !== undefined && { client }),
       ...(awaited !== undefined && { awaited }),
+      ...(isWorker && { isWorker }),
     };
     session.consumers.set(id, consumer);
     state.addConsumer(consumer);
@@ -760,7 +817,8 @@ export class ShardState implements QueueHost {
     const changed = new Set<QueueState>();
     const missed: number[] = [];
     let position = -1;
-    for (const [outcome, numbers] of settlements) {
+    for (const [outcome, numbers, isExcused] of settlements) {
+      const isPutBack = isExcused && typeof outcome === 'number' && follows(this.level, 'releases-excused');
       for (const number of numbers) {
         position++;
         const hold = this.holds.get(number);
@@ -768,7 +826,8 @@ export class ShardState implements QueueHost {
           missed.push(position);
           continue;
         }
-        hold.queue.endHold(hold, instead ?? outcome, this.#now);
+        if (isPutBack) hold.queue.putBack(hold, outcome, this.#now);
+        else hold.queue.endHold(hold, instead ?? outcome, this.#now);
         changed.add(hold.queue);
       }
     }
