@@ -343,7 +343,7 @@ export async function publishTo(
   { headers, ...message }: NewMessage,
   origin: Origin,
 ): Promise<void> {
-  if (engine.blocked !== undefined) throw engine.blockedError();
-  if (await engine.publishChange(queue, { ...message, properties: headers }, origin)) return;
+  if (engine.blocked !== undefined) throw engine.publisher.blockedError();
+  if (await engine.publisher.publishChange(queue, { ...message, properties: headers }, origin)) return;
   throw new VarveError('OVERLOADED', `queue ${JSON.stringify(queue.name)} is full: the message was not stored`);
 }

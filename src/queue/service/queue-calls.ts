@@ -82,7 +82,7 @@ export class QueueService implements Served<Omit<QueueCalls, 'route' | 'start'>>
       messages.length <= CLIENT_BATCH_MESSAGES &&
       messages.every((each) => Array.isArray(each) && Buffer.isBuffer(each[0]));
     if (!isValid) throw invalid('messages', typeof messages, `up to ${CLIENT_BATCH_MESSAGES} encoded messages`);
-    if (engine.blocked !== undefined) throw engine.blockedError();
+    if (engine.blocked !== undefined) throw engine.publisher.blockedError();
     const bytes = messages.reduce((sum, [{ length }]) => sum + length + MESSAGE_BYTES, 0);
     return this.#caller.holding(bytes, async () => {
       // A client closes the connection of an attempt that it gives up. Its sequence numbers stop a repeat for only ten minutes.
@@ -146,7 +146,8 @@ export class QueueService implements Served<Omit<QueueCalls, 'route' | 'start'>>
       // A redrive would take the message to that queue. Without the field, deduplication would drop a job that is retried by hand.
       if (message.deadLetterQueue !== undefined && !this.#caller.may('produce', message.deadLetterQueue))
         message.deadLetterQueue = queue.name;
-      if (mayFollowFailure && sequence > 0) this.#engine.noteRefusal([queue], { producer, sequence: sequence - 1 });
+      if (mayFollowFailure && sequence > 0)
+        this.#engine.publisher.noteRefusal([queue], { producer, sequence: sequence - 1 });
       const isStored = await this.#engine.publish([queue], message, { onDuplicate: () => (result = 'duplicate') });
       return result ?? isStored;
     } catch (error) {
