@@ -130,6 +130,10 @@ export const ERROR_CODES = [
   'OBJECT_STORE_UNAVAILABLE',
   /** The table's stream that was being followed has been deleted. Another may have its name by now. */
   'STREAM_DELETED',
+  /** A job queue is at its limit, and the job was not stored. Publish it later, or raise the limit. */
+  'QUEUE_FULL',
+  /** Another waiting job has this id, and the job was not stored. Remove the other, or give `onDuplicate` to keep it. */
+  'DUPLICATE_ID',
 ] as const;
 
 /** One of `ERROR_CODES`. */

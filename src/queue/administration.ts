@@ -9,6 +9,7 @@ import { NO_CLIENT, type Origin, pinId } from '../concurrency/change-origin.js';
 import { check, checkFields, integer, invalid } from '../errors/arguments.js';
 import { type ClientAccess, type Node, type Operation, Pacer, type Resource, VarveError } from '../main.js';
 import { firstBySize, NAME } from './contract/arguments.js';
+import { sourceOf } from './contract/job-queues.js';
 import { isRevisable, REVISABLE, revisionOf, withRevision } from './contract/revisions.js';
 import { type Requester, RIGHT_TO_READ_INTERNAL, requireRights } from './contract/rights.js';
 import type { Message, Queue, QueuedMessage, QueueSettings, QueueStats, Topology } from './contract/types.js';
@@ -264,6 +265,9 @@ class Administration implements AdminRequests, Requester {
     }
     if (operation === 'consume' && placeOf(name) === undefined) requireRights(this, [RIGHT_TO_READ_INTERNAL]);
     const queue = this.#engine.topology.queue(name);
+    // A rule that denies a queue's jobs also denies those that have failed.
+    const source = queue && sourceOf(queue);
+    if (source !== undefined && source !== name) this.#authorize(source, operation);
     if (queue !== undefined && operation !== 'any') this.#engine.topicQueues?.authorize?.(this, operation, queue);
   }
 

@@ -61,23 +61,32 @@ export class CallOrder {
     return this.#lanes.size > 0 && queues.some((queue) => this.#isWaiting(queue));
   }
 
-  /** Makes a call in its turn. @throws VarveError UNKNOWN_QUEUE, CHANGE_FAILED; TIMEOUT without a majority */
-  run<T>(given: string | Queue, kind: Kind, call: (queue: Queue) => Promise<T>): Promise<T> {
+  /**
+   * Makes a call in its turn.
+   * @param ifMissing is made instead if no queue has the name
+   * @throws VarveError UNKNOWN_QUEUE, CHANGE_FAILED; TIMEOUT without a majority
+   */
+  run<T>(
+    given: string | Queue,
+    kind: Kind,
+    call: (queue: Queue) => Promise<T>,
+    ifMissing = (name: string): Promise<T> => Promise.reject(unknownQueue(name)),
+  ): Promise<T> {
     const queue = this.now(given);
     if (queue !== undefined && kind !== 'moves') return call(queue);
     if (typeof given !== 'string') return this.after([given.name], () => call(given), kind);
     const deadline = this.#environment.monotonic() + CURRENT_MS;
     const idAtCall = this.#topology.queue(given)?.id;
     const lane = this.#laneOf(given);
-    const find = async (): Promise<Queue> => {
+    const find = async (): Promise<Queue | undefined> => {
       await lane.changing;
       await this.#topology.whenCurrent({}, deadline - this.#environment.monotonic());
       const found = this.#topology.queue(given);
-      if (found === undefined) throw unknownQueue(given);
+      if (found === undefined) return undefined;
       if (kind !== 'adds' && found.id !== idAtCall && found.id !== lane.declaredId) throw laterQueue(given);
       return found;
     };
-    return this.#inTurn([given], kind, find, call);
+    return this.#inTurn([given], kind, find, (found) => (found === undefined ? ifMissing(given) : call(found)));
   }
 
   /** Makes a call behind those that wait for these names. */

@@ -98,6 +98,7 @@ export class LocalConsumer implements QueueConsumer, Receiver, CopyHolder {
       isFiltered: filter !== undefined,
       limit: this.#limit,
       ...(client !== undefined && { client }),
+      ...(this.#options.isWorker && { isWorker: true }),
       ...(wait !== undefined && { awaited: wait.sessions }),
     };
     try {
@@ -110,6 +111,11 @@ export class LocalConsumer implements QueueConsumer, Receiver, CopyHolder {
       session.receivers.delete(this.#id);
       throw error;
     }
+  }
+
+  /** Repeats `isWorker`, which a shard ignores until it has job queues. @returns false if it must be repeated again */
+  confirmWorker(): Promise<boolean> {
+    return this.#session.submit<'work'>(['work', this.#id]).catch(() => false);
   }
 
   receive(delivery: HeldDelivery, copy?: Buffer): void {

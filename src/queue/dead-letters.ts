@@ -24,10 +24,11 @@ import {
 } from '../main.js';
 import { invalid } from '../errors/arguments.js';
 import { checkMessage } from './contract/arguments.js';
+import { failedQueueOf, sourceOf, suffixed } from './contract/job-queues.js';
 import { decodeMessage, MAX_BODY_BYTES, MAX_DEAD_LETTER_HEAD_BYTES } from './contract/message-format.js';
 import { declarersOf, onBehalfOf, rightsToForward } from './declarers.js';
 import type { DiskAlarm } from './disk-alarm.js';
-import { hasDetail, type MessageRef, piecesOf } from './shard/message-ref.js';
+import { HAS_TIMED_OUT, hasDetail, type MessageRef, piecesOf } from './shard/message-ref.js';
 import { reasonOf, type Source } from './shard/letter-outbox.js';
 import type { LetterTag, Round } from './shard/shard-commands.js';
 import type { ShardMachine } from './shard/shard-machine.js';
@@ -40,6 +41,7 @@ import type {
   DeadLetterRoute,
   DeadLetterRouter,
   Queue,
+  QueueSettings,
   QueueStats,
   TopicQueues,
 } from './contract/types.js';
@@ -67,6 +69,7 @@ const GRACE_MS = { usual: 1500, unknownTopic: 30_000 };
 const NO_GRACE_MS = 60_000;
 const REPORT_MS = 10_000;
 const MAX_EPOCH = 32_000;
+const TIMED_OUT = "the job has timed out: call extend() in time, or raise the queue's ackTimeoutMs";
 /** Errors for which a retry of the append would not help. */
 const REFUSED: ReadonlySet<string> = new Set([
   'BATCH_TOO_LARGE',
@@ -99,6 +102,7 @@ interface StoredLetter {
   readonly reason: DeadLetter['reason'];
   /** Whether the first piece is the text that the message was rejected with. */
   readonly hasDetail: boolean;
+  readonly hasTimedOut: boolean;
   readonly pieces: number[];
 }
 
@@ -357,10 +361,11 @@ export class LetterMover {
     if (!engine.topology.isCurrent) await engine.topology.whenCurrent();
     const target = settings.deadLetter;
     // Drop dead letters that were waiting for a target under a policy that has since been removed.
-    if (target === undefined) return ({ message }) => ({ queues: [], message });
-    if ('queue' in target) {
-      const to = await this.#queue(target.queue);
-      const declarers = declarersOf(engine.topology, queue);
+    if (target === undefined && !queue.isJobQueue) return ({ message }) => ({ queues: [], message });
+    if (target === undefined || 'queue' in target) {
+      const to = await this.#queue(target === undefined ? failedQueueOf(name) : { name: target.queue });
+      // Somebody else may have created a queue with the name of the failed jobs' queue. That one needs the rights like any target.
+      const declarers = target === undefined && sourceOf(to) === name ? [] : declarersOf(engine.topology, queue);
       const { ttlMs, deadLetter: onward } = to.settings;
       // A queue that passes everything on may keep its messages in a topic, which this node learns together with its router.
       if (declarers.length > 0 && ttlMs === 0 && onward !== undefined && 'router' in onward)
@@ -420,9 +425,9 @@ export class LetterMover {
     return this.#histories.get(queue)!;
   }
 
-  async #queue(name: string): Promise<Queue> {
+  async #queue({ name, settings }: { readonly name: string; readonly settings?: QueueSettings }): Promise<Queue> {
     const { engine } = this.#options;
-    return engine.topology.queue(name) ?? (await engine.declare(name)).queue;
+    return engine.topology.queue(name) ?? (await engine.declare(name, settings)).queue;
   }
 
   /**
@@ -477,8 +482,8 @@ export class LetterMover {
 
   /** Moves dead letters of one queue, unchanged, to `<queue>/refused`, so that they do not block the others. */
   async #setAside(letters: readonly Routed[], cause: unknown): Promise<void> {
-    const name = `${letters[0]!.letter.queue.name.slice(0, 1000).replace(/\p{Surrogate}$/u, '')}/refused`;
-    const queues = [await this.#queue(name)];
+    const name = suffixed(letters[0]!.letter.queue.name, '/refused');
+    const queues = [await this.#queue({ name })];
     const moves = letters.map((routed) =>
       this.#prepareMove({ queues, message: routed.letter.message, atLeastOnce: true }, routed, Infinity),
     );
@@ -496,13 +501,22 @@ function waitsForRoom(route: DeadLetterRoute): route is QueueRoute {
 }
 
 function storedLetter(message: MessageRef): StoredLetter {
-  return { number: message.seq, reason: reasonOf(message), hasDetail: hasDetail(message), pieces: piecesOf(message) };
+  const hasTimedOut = (message.reason & HAS_TIMED_OUT) !== 0;
+  return {
+    number: message.seq,
+    reason: reasonOf(message),
+    hasDetail: hasDetail(message),
+    hasTimedOut,
+    pieces: piecesOf(message),
+  };
 }
 
 function decodeLetter(queue: Queue, letter: StoredLetter, pieces: readonly Buffer[]): DeadLetter {
   const { reason } = letter;
   const own = [...pieces];
-  const detail = letter.hasDetail && { deadLetterDetail: own.shift()!.toString() };
+  const detail = letter.hasDetail
+    ? { deadLetterDetail: own.shift()!.toString() }
+    : letter.hasTimedOut && { deadLetterDetail: TIMED_OUT };
   const { ttlMs, delayMs, deadLetterDetail: _earlier, ...stored } = decodeMessage(Buffer.concat(own));
   return { queue, reason, message: { ...stored, deadLetterQueue: queue.name, deadLetterReason: reason, ...detail } };
 }

@@ -1,6 +1,8 @@
 /** The jobs of a worker in a node's process: a consumer in the node's own session, which ends with the node. */
 import { unknownQueue } from './contract/refusals.js';
 import { type Node, VarveError } from '../main.js';
+import { supports } from '../conventions/features.js';
+import type { LocalConsumer } from './consumer.js';
 import type { Queue, QueueSettings } from './contract/types.js';
 import type { Lifetime } from './contract/waiting.js';
 import type { Engine } from './engine.js';
@@ -31,11 +33,13 @@ export class NodeJobs implements JobSource {
     const consumer = await this.#engine.consume(queue, {
       prefetch: listener.concurrency,
       handlers: listener.handlers,
+      isWorker: true,
       reconnect: false,
       onDelivery: (delivery) => listener.onDelivery(delivery as HeldDelivery),
       onCancel: listener.onEnd,
     });
     void this.#watchShard(queue, listener);
+    void this.#confirmWorker(consumer as LocalConsumer, listener);
     return consumer;
   }
 
@@ -55,6 +59,15 @@ export class NodeJobs implements JobSource {
     if (queue !== undefined) return queue;
     if (topology.isCurrent) throw unknownQueue(name);
     throw new VarveError('NOT_ENOUGH_NODES', 'this node cannot reach a majority');
+  }
+
+  /** A worker that began during a rolling upgrade gets its rules once that is over. */
+  async #confirmWorker(consumer: LocalConsumer, listener: JobListener): Promise<void> {
+    const { view } = this.#node.cluster;
+    while (listener.isActive() && !this.lifetime.isClosed) {
+      if (supports(view.featureLevel, 'job-queues') && (await consumer.confirmWorker())) return;
+      await this.lifetime.wait(PROBE_MS);
+    }
   }
 
   /**

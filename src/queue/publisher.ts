@@ -1,4 +1,5 @@
 /** Publishes a node's messages to their shards, and counts those that are unconfirmed. */
+import { hash } from 'node:crypto';
 import { NO_CLIENT, type Origin } from '../concurrency/change-origin.js';
 import { copyOfData } from '../concurrency/data-copy.js';
 import { callSafely } from '../diagnostics/callback-errors.js';
@@ -7,12 +8,13 @@ import { type AbortOptions, type Node, VarveError } from '../main.js';
 import { accepted } from './accepted.js';
 import type { CallOrder } from './call-order.js';
 import { checkMessage, checkPublishOptions, DELETED, NAME, withBytes } from './contract/arguments.js';
+import { mayHoldJobs } from './contract/job-queues.js';
 import { BODY_BYTES_CEILING, LIMITS } from './contract/message-format.js';
 import type { Message, Queue, QueueStats } from './contract/types.js';
 import { type Lifetime, Signal } from './contract/waiting.js';
 import type { JobPublishOptions, NewMessage } from './contract/worker-types.js';
 import type { DiskAlarm } from './disk-alarm.js';
-import type { AnswerOf } from './shard/shard-commands.js';
+import { type CommandOf, type PublishAnswer, worstOf } from './shard/shard-commands.js';
 import { type Encoded, encode } from './shard-session.js';
 import type { Shard, Shards } from './shards.js';
 
@@ -24,6 +26,22 @@ const PUBLISH_BYTES = 512;
 const COPY_BYTES = 64;
 const ROOM_BYTES = 64 * 1024;
 const RECHECK_MS = 2000;
+
+/**
+ * A broker's 'message' marks no queue as a job queue, and is not found by its id. A 'client-job' is a 'job' that always fails with
+ * DUPLICATE_ID if another one has its id, since only the client knows whether its caller has given `onDuplicate`.
+ */
+export type PublishKind = 'message' | 'job' | 'client-job';
+
+interface PublishCall {
+  readonly kind: PublishKind;
+  readonly skipDeleted: boolean;
+  readonly onDuplicate: (() => void) | undefined;
+  readonly origin: Origin;
+}
+
+/** The call of a broker that routes by the topology. */
+const ROUTED: PublishCall = { kind: 'message', skipDeleted: true, onDuplicate: undefined, origin: NO_CLIENT };
 
 export class Publisher {
   readonly #node: Node;
@@ -61,18 +79,19 @@ export class Publisher {
     given: string | Queue | readonly Queue[],
     content: NewMessage,
     options: JobPublishOptions | undefined,
+    kind: PublishKind,
   ): Promise<boolean> {
     const message = withBytes(content);
     const queue = Array.isArray(given) ? undefined : this.#order.now(given as string | Queue);
-    if (queue !== undefined) return this.#publishNow([queue], message, options);
-    if (Array.isArray(given) && !this.#order.holdsBack(given)) return this.#publishNow(given, message, options);
-    return this.#publishLater(given, message, options);
+    if (queue !== undefined) return this.#publishNow([queue], message, options, kind);
+    if (Array.isArray(given) && !this.#order.holdsBack(given)) return this.#publishNow(given, message, options, kind);
+    return this.#publishLater(given, message, options, kind);
   }
 
   /** Like `publish`, for an administrator's message, which is ordered with that administrator's other changes of the queue. */
   async publishChange(queue: Queue, message: Message, origin: Origin): Promise<boolean> {
     await this.#shards.of(queue).handle.confirm(origin);
-    return this.#publishToAll([queue], message, origin);
+    return this.#publishChecked([queue], message, { ...ROUTED, skipDeleted: false, origin });
   }
 
   async deposit({ session }: Shard, queue: Queue, message: Message): Promise<number> {
@@ -103,14 +122,18 @@ export class Publisher {
     return new VarveError(code, `the message was not stored, because ${this.#alarm.reason}`);
   }
 
-  #publishNow(queues: readonly Queue[], message: Message, options: JobPublishOptions | undefined): Promise<boolean> {
+  #publishNow(
+    queues: readonly Queue[],
+    message: Message,
+    options: JobPublishOptions | undefined,
+    kind: PublishKind,
+  ): Promise<boolean> {
+    const skipDeleted = options?.skipDeleted === true;
     const onDuplicate = options?.onDuplicate;
-    if (options?.skipDeleted === true && onDuplicate === undefined)
-      return this.#publish(queues, message, false, NO_CLIENT) as Promise<boolean>;
+    if (skipDeleted && onDuplicate === undefined && kind === 'message')
+      return this.#publish(queues, message, ROUTED) as Promise<boolean>;
     if (isObject(options)) checkPublishOptions(options);
-    if (onDuplicate !== undefined)
-      return this.#publishReporting(queues, message, options!.skipDeleted !== true, onDuplicate);
-    return this.#publishToAll(queues, message, NO_CLIENT);
+    return this.#publishChecked(queues, message, { kind, skipDeleted, onDuplicate, origin: NO_CLIENT });
   }
 
   /** A message that waits for its turn is copied, and counts as unconfirmed. */
@@ -118,11 +141,12 @@ export class Publisher {
     given: string | Queue | readonly Queue[],
     content: Message,
     givenOptions: JobPublishOptions | undefined,
+    kind: PublishKind,
   ): Promise<boolean> {
     checkMessage(content);
     const message = copyOfData(content);
     const options = { ...givenOptions };
-    const publish = (queues: readonly Queue[]): Promise<boolean> => this.#publishNow(queues, message, options);
+    const publish = (queues: readonly Queue[]): Promise<boolean> => this.#publishNow(queues, message, options, kind);
     const queues: Queue[] | undefined = Array.isArray(given) ? [...given] : undefined;
     const published =
       queues === undefined
@@ -137,32 +161,41 @@ export class Publisher {
     });
   }
 
-  async #publishReporting(
-    queues: readonly Queue[],
-    message: Message,
-    needsQueues: boolean,
-    onDuplicate: () => void,
-  ): Promise<boolean> {
-    const stored = await this.#publish(queues, message, needsQueues, NO_CLIENT, true);
-    if (stored === 'UNKNOWN_QUEUE') throw new VarveError(stored, `a queue of the message ${DELETED}`);
-    if (stored === 'duplicate') callSafely(onDuplicate, this.#onError);
-    return stored !== false;
+  /** Publishes, and turns the shards' answer into the result of the call. */
+  #publishChecked(queues: readonly Queue[], message: Message, call: PublishCall): Promise<boolean> {
+    const published = this.#publish(queues, message, call);
+    const targets = [...queues];
+    const { id } = message;
+    const result = published.then((answer) =>
+      typeof answer === 'boolean' ? answer : this.#resultOf(answer, targets, id, call),
+    );
+    // A publish that nobody awaits does not end the process with an unhandled rejection.
+    result.catch(() => {});
+    return result;
   }
 
-  /** Publishes, and fails if a queue has been deleted. */
-  #publishToAll(queues: readonly Queue[], message: Message, origin: Origin): Promise<boolean> {
-    const published = this.#publish(queues, message, true, origin);
-    const targets = [...queues];
-    const answer = published.then(async (stored) => {
-      if (stored !== 'UNKNOWN_QUEUE') return stored === true;
-      const deleted = targets.length === 1 ? targets[0] : await this.#findDeleted(targets).catch(() => undefined);
-      const which = deleted === undefined ? 'one of its queues' : `queue ${JSON.stringify(deleted.name)}`;
-      const outcome = targets.length === 1 ? 'was not stored' : 'is stored only in the other queues that had room';
-      throw new VarveError('UNKNOWN_QUEUE', `the message ${outcome}: ${which} ${DELETED}`);
-    });
-    // A publish that nobody awaits does not end the process with an unhandled rejection.
-    answer.catch(() => {});
-    return answer;
+  async #resultOf(
+    answer: Exclude<PublishAnswer, boolean>,
+    targets: readonly Queue[],
+    id: string | undefined,
+    { kind, onDuplicate }: PublishCall,
+  ): Promise<boolean> {
+    if (answer === 'duplicate' || (answer === 'DUPLICATE_ID' && onDuplicate !== undefined && kind !== 'client-job')) {
+      if (onDuplicate !== undefined) callSafely(onDuplicate, this.#onError);
+      return true;
+    }
+    const isKnown = targets.length === 1;
+    const found =
+      isKnown || answer !== 'UNKNOWN_QUEUE' ? undefined : await this.#findDeleted(targets).catch(() => undefined);
+    const queue = isKnown ? targets[0] : found;
+    const which = queue === undefined ? 'one of its queues' : `queue ${JSON.stringify(queue.name)}`;
+    const outcome = isKnown ? 'was not stored' : 'is stored only in the other queues that had room';
+    const reasons = {
+      UNKNOWN_QUEUE: DELETED,
+      QUEUE_FULL: 'is full. Publish it later, raise the limit, or declare an overflow',
+      DUPLICATE_ID: `has another waiting job with the id ${JSON.stringify(id)}. Remove that with removeJob(), choose another id, or give onDuplicate to keep it`,
+    };
+    throw new VarveError(answer, `the message ${outcome}: ${which} ${reasons[answer]}`);
   }
 
   /** Asks the shards for the first of these queues that no longer exists. */
@@ -176,13 +209,7 @@ export class Publisher {
     return undefined;
   }
 
-  #publish(
-    queues: readonly Queue[],
-    message: Message,
-    needsQueues: boolean,
-    origin: Origin,
-    reportsDuplicate = false,
-  ): Promise<AnswerOf<'publish'>> {
+  #publish(queues: readonly Queue[], message: Message, call: PublishCall): Promise<PublishAnswer> {
     checkMessage(message);
     if (this.isFull) {
       this.noteRefusal(queues, message);
@@ -192,30 +219,21 @@ export class Publisher {
       const room = this.#room;
       this.#room = undefined;
       try {
-        const shard = this.#shards.of(queues[0]);
-        const { id, settings }: Queue = queues[0];
-        const needsId = settings === undefined || settings.deduplicationMs !== undefined;
-        return this.#store(
-          shard,
-          [id],
-          encode(message, this.limits, room, needsId),
-          needsQueues,
-          origin,
-          reportsDuplicate,
-        );
+        const queue: Queue = queues[0];
+        const shard = this.#shards.of(queue);
+        // A revision may have given deduplication to a queue that may hold jobs, and only its shard knows.
+        const needsId =
+          queue.settings === undefined || queue.settings.deduplicationMs !== undefined || mayHoldJobs(queue);
+        return this.#store(shard, [queue.id], encode(message, this.limits, room, needsId), call);
       } finally {
         this.#room = room;
       }
     }
     const targets = this.#shards.group(queues);
     const encoded = encode(message, this.limits);
-    const answers = targets.map(([shard, ids]) =>
-      this.#store(shard, ids, encoded, needsQueues, origin, reportsDuplicate),
-    );
+    const answers = targets.map(([shard, ids]) => this.#store(shard, ids, encoded, call));
     if (answers.length === 1) return answers[0]!;
-    const answer = Promise.all(answers).then(
-      (all) => (['UNKNOWN_QUEUE', false, 'duplicate'] as const).find((each) => all.includes(each)) ?? true,
-    );
+    const answer = Promise.all(answers).then(worstOf);
     answer.catch(() => {});
     return answer;
   }
@@ -234,22 +252,10 @@ export class Publisher {
       session.send<'refuse'>(['refuse', ids, producer, sequence!]);
   }
 
-  #store(
-    { session }: Shard,
-    ids: number[],
-    encoded: Encoded,
-    needsQueues: boolean,
-    origin: Origin,
-    reportsDuplicate: boolean,
-  ): Promise<AnswerOf<'publish'>> {
-    const { envelope } = encoded;
+  #store({ session }: Shard, ids: number[], encoded: Encoded, call: PublishCall): Promise<PublishAnswer> {
     const answer = session.submitChange<'publish'>(
-      reportsDuplicate
-        ? ['publish', ids, envelope, needsQueues, true]
-        : needsQueues
-          ? ['publish', ids, envelope, true]
-          : ['publish', ids, envelope],
-      origin,
+      commandOf(ids, encoded, call),
+      call.origin,
       session.sendChunks(encoded),
     );
     return this.#confirm(encoded.bytes.length + PUBLISH_BYTES + ids.length * COPY_BYTES, answer);
@@ -265,4 +271,17 @@ export class Publisher {
     answer.then(onAnswer, onAnswer);
     return answer;
   }
+}
+
+/** The shortest form of the command, since the log has one for each message. */
+function commandOf(ids: number[], { bytes, envelope }: Encoded, call: PublishCall): CommandOf<'publish'> {
+  const needsQueues = !call.skipDeleted;
+  const reportsDuplicate = call.onDuplicate !== undefined;
+  if (call.kind !== 'message') {
+    const [_chunks, _bodySize, _priority, _ttlMs, _delayMs, _group, id] = envelope;
+    const digest = id ? hash('sha256', bytes, 'buffer').readUIntBE(0, 6) : 0;
+    return ['publish', ids, envelope, needsQueues, reportsDuplicate, digest];
+  }
+  if (reportsDuplicate) return ['publish', ids, envelope, needsQueues, true];
+  return needsQueues ? ['publish', ids, envelope, true] : ['publish', ids, envelope];
 }

@@ -78,7 +78,9 @@ export class Redrive {
 
   /** Selects the messages that fit into the target. A full queue would drop its oldest messages, or refuse all of them. */
   async #thatFit(target: Queue, candidates: readonly Candidate[]): Promise<readonly Candidate[]> {
-    const { maxLength = Infinity, maxBytes = Infinity } = this.#engine.settingsInForce(target);
+    const { maxLength = Infinity, maxBytes = Infinity } = this.#engine.settingsInForce(
+      await this.#engine.withRevision(target),
+    );
     if (maxLength === Infinity && maxBytes === Infinity) return candidates;
     let { ready, readyBytes } = await this.#engine.stats(target);
     const firstOver = candidates.findIndex(({ message }) => {
@@ -163,6 +165,7 @@ export class Redrive {
  * Moves messages from the head of a queue, stopping at the first that has no target queue. A message that cannot be moved causes an error
  * only if no other was moved.
  * @param targetOf finds a queue, and checks the caller's right on it
+ * @param id moves only the messages with this id, wherever they are
  * @returns how many it has moved, at most `limit`
  */
 export async function redriveHead(
@@ -172,10 +175,12 @@ export async function redriveHead(
   limit: number,
   targetOf: (name: string) => Queue,
   origin: Origin,
+  id?: string,
 ): Promise<number> {
   check('limit', limit, integer(1));
   if (to !== undefined) targetOf(to);
-  const head = await engine.head(source, Math.min(limit, HEAD_MESSAGES));
+  const count = Math.min(limit, HEAD_MESSAGES);
+  const head = await (id === undefined ? engine.head(source, count) : engine.withId(source, id, count));
   const end = head.findIndex(({ message }) => !engine.topology.queue(to ?? message.deadLetterQueue ?? ''));
   if (end === 0) throw noTarget(source.name, head[0]!.message);
   await engine.shards.of(source).handle.confirm(origin);

@@ -187,6 +187,11 @@ export class Shards {
     return { ...stats, oldestAt: asked[0]?.oldestAt ?? now };
   }
 
+  /** Whether dead letters or failed jobs would go to a queue of this name. Only the shards know the targets that revisions have set. */
+  async isTarget(name: string): Promise<boolean> {
+    return (await Promise.all(this.all.map(({ handle }) => handle.ask(['isTarget', name])))).includes(true);
+  }
+
   /** @throws VarveError INVALID_ARGUMENT */
   of(queue: Queue): Shard {
     const shard = this.all[shardOf(idOf(queue))];

@@ -52,11 +52,13 @@ export async function openFolder(options: FolderQueueOptions): Promise<Queues> {
   const closing = new Closing('the queues are closed');
   return {
     declare: (name, settings) => engine.declare(name, settings),
-    publish: engine.publish.bind(engine),
+    publish: (queue, message, publishOptions) => engine.publishAs('job', queue, message, publishOptions),
     work: engine.work.bind(engine),
     stats: engine.stats.bind(engine),
     peek: engine.peek.bind(engine),
     redrive: engine.redrive.bind(engine),
+    findJob: engine.findJob.bind(engine),
+    removeJob: engine.removeJob.bind(engine),
     purge: (queue) => engine.purge(queue),
     delete: (queue, conditions) => engine.delete(queue, conditions),
     close: () =>

@@ -15,7 +15,8 @@ import {
   NAME,
   withBytes,
 } from '../contract/arguments.js';
-import { CLIENT_MESSAGE_BYTES, LEASE_MS, type QueueTarget } from '../contract/client-calls.js';
+import { CLIENT_MESSAGE_BYTES, LEASE_MS, type QueueTarget, type SentListing } from '../contract/client-calls.js';
+import { emptyStats } from '../contract/job-queues.js';
 import { decodeMessage, encodeMessage } from '../contract/message-format.js';
 import { DeclarationWarnings } from '../contract/revisions.js';
 import type { Declaration, Queue, QueueSettings, QueueStats } from '../contract/types.js';
@@ -104,7 +105,9 @@ class QueueClient implements Queues {
         if (typeof result === 'object') throw new VarveError(...result);
         return result;
       } catch (error) {
-        if (skipDeleted && (error as VarveError).code === 'UNKNOWN_QUEUE') return true;
+        const { code } = error as VarveError;
+        if (skipDeleted && code === 'UNKNOWN_QUEUE') return true;
+        if (onDuplicate !== undefined && code === 'DUPLICATE_ID') return 'duplicate';
         throw error;
       }
     };
@@ -121,7 +124,9 @@ class QueueClient implements Queues {
   }
 
   async stats(queue: string | Queue): Promise<QueueStats> {
-    return this.#link.call<'stats'>(['stats', await this.#afterWrites(queue)]);
+    return this.#link
+      .call<'stats'>(['stats', await this.#afterWrites(queue)])
+      .catch(this.#ifTarget(queue, emptyStats()));
   }
 
   async peek(
@@ -131,13 +136,29 @@ class QueueClient implements Queues {
   ): Promise<ListedMessage[]> {
     checkPeek(count, options);
     const { state = 'ready' } = options;
-    const listed = await this.#link.call<'peek'>(['peek', await this.#afterWrites(queue), count, state]);
-    return listed.map(([fields, bytes]) => ({ ...fields, message: decodeMessage(Buffer.from(bytes)) }));
+    const listed = await this.#link
+      .call<'peek'>(['peek', await this.#afterWrites(queue), count, state])
+      .catch(this.#ifTarget(queue, []));
+    return listed.map(listedOf);
+  }
+
+  async findJob(queue: string | Queue, id: string): Promise<ListedMessage | undefined> {
+    check('id', id, NAME);
+    const found = await this.#link.call<'findJob'>(['findJob', await this.#afterWrites(queue), id]);
+    return found === null ? undefined : listedOf(found);
+  }
+
+  async removeJob(queue: string | Queue, id: string): Promise<boolean> {
+    check('id', id, NAME);
+    const target = targetOf(queue);
+    return this.#writerOf(target[0]).remove(target, (pin) =>
+      this.#link.change<'removeJob'>(target[0], (found) => ['removeJob', pin(found), id]),
+    );
   }
 
   async redrive(queue: string | Queue, options: Parameters<Queues['redrive']>[1] = {}): Promise<number> {
     checkRedrive(options);
-    const { to = null, limit: maxCount = Infinity } = options;
+    const { to = null, limit: maxCount = Infinity, id } = options;
     const link = this.#link;
     const target = targetOf(queue);
     const writer = this.#writerOf(target[0]);
@@ -148,9 +169,13 @@ class QueueClient implements Queues {
     return writer.remove(target, async (pin) => {
       await earlier;
       // Every round names the queue by its id, so that none goes on with a new queue of that name.
-      const source = pin(await link.call<'find'>(['find', target[0]]));
+      const found = await link.call<'find'>(['find', target[0]]).catch(this.#ifTarget(queue, undefined));
+      if (found === undefined) return 0;
+      const source = pin(found);
       // Only the messages that are ready now are moved: any that fail again return to the tail, which could go on for ever.
       const limit = Math.min(maxCount, (await link.call<'stats'>(['stats', source])).ready);
+      if (id !== undefined && limit > 0)
+        return link.change<'redriveJob'>(target[0], () => ['redriveJob', source, to, limit, id]);
       let moved = 0;
       for (let count = 1; count > 0 && moved < limit; moved += count)
         count = await link.change<'redrive'>(target[0], () => ['redrive', source, to, limit - moved]);
@@ -161,7 +186,7 @@ class QueueClient implements Queues {
   async purge(queue: string | Queue): Promise<number> {
     const target = targetOf(queue);
     return this.#writerOf(target[0]).remove(target, (pin) =>
-      this.#link.change<'purge'>(target[0], (found) => ['purge', pin(found)]),
+      this.#link.change<'purge'>(target[0], (found) => ['purge', pin(found)]).catch(this.#ifTarget(queue, 0)),
     );
   }
 
@@ -179,6 +204,15 @@ class QueueClient implements Queues {
       () => Promise.all([this.#jobs.close(), ...Array.from(this.#writers.values(), ({ sending }) => sending)]),
       () => this.#link.close(),
     );
+  }
+
+  /** Gives the result for a missing queue that the first failure would create, and passes on any other error. */
+  #ifTarget<T>(queue: string | Queue, empty: T): (error: VarveError) => Promise<T> {
+    return async (error) => {
+      if (error.code !== 'UNKNOWN_QUEUE' || typeof queue !== 'string') throw error;
+      if (await this.#link.call<'isTarget'>(['isTarget', queue]).catch(() => false)) return empty;
+      throw error;
+    };
   }
 
   /** Lets a read see the writes that were made for its queue before it, also those that nobody has awaited. */
@@ -248,6 +282,10 @@ class ClientJobs implements JobSource {
     await within(environment, this.#link.timeoutMs, this.#results.settled());
     await within(environment, CLOSE_MS, ended);
   }
+}
+
+function listedOf([fields, bytes]: SentListing): ListedMessage {
+  return { ...fields, message: decodeMessage(Buffer.from(bytes)) };
 }
 
 function targetOf(queue: string | Queue): QueueTarget {

@@ -14,6 +14,7 @@ import { pack } from '../../machine/values.js';
 import { retry, VarveError } from '../../main.js';
 import { FrameType } from '../../rpc/protocol.js';
 import { CLIENT_CHANNEL, type ClientCalls } from '../contract/client-calls.js';
+import { noJobIds } from '../contract/refusals.js';
 import { isRecoverableElsewhere, Lifetime } from '../contract/waiting.js';
 
 /** How long one node may take to answer, before the call goes to another. A frozen node keeps its connections open. */
@@ -22,6 +23,7 @@ const ROUTE_MS = 1000;
 /** A request of this size can keep a slow link busy for longer than an attempt of the requests behind it. */
 const UPLOAD_BYTES = 64 * 1024;
 const WRITES: ReadonlySet<Name> = new Set(['declare', 'publish']);
+const BY_JOB_ID: ReadonlySet<Name> = new Set(['findJob', 'removeJob', 'redriveJob']);
 /** The key in `#routes` of the node that gets the calls which concern no known shard. */
 const ANY_SHARD = -1;
 
@@ -84,6 +86,7 @@ export class QueueLink {
       let link: NodeLink | undefined;
       try {
         const found = route.link ?? (await this.#whenFound(route, deadline - environment.monotonic()));
+        requireFeature(found, call[0]);
         link = found;
         return (await limit.run((ms) => this.#send(found, bytes, ms), deadline - environment.monotonic())) as Answer<N>;
       } catch (error) {
@@ -109,7 +112,7 @@ export class QueueLink {
    * Makes a call that can undo something. It is sent once, to a node that has just answered, and ends if this client gives it up.
    * @param callFor gets the queue that has the name now
    */
-  async change<N extends 'purge' | 'delete' | 'redrive'>(
+  async change<N extends 'purge' | 'delete' | 'redrive' | 'redriveJob' | 'removeJob'>(
     name: string,
     callFor: (queue: Queue) => Call<N>,
   ): Promise<Answer<N>> {
@@ -117,9 +120,11 @@ export class QueueLink {
     const deadline = monotonic() + this.timeoutMs;
     const leftMs = (): number => attemptMsWithin(deadline - monotonic());
     // A node that is cut off still gives a route, but cannot find a queue once its lease has ended. This call therefore leaves it.
-    const header = [CLIENT_CHANNEL, 0, callFor(await this.call<'find'>(['find', name]))];
+    const call = callFor(await this.call<'find'>(['find', name]));
+    const header = [CLIENT_CHANNEL, 0, call];
     const [node] = await this.call<'route'>(['route'], { timeoutMs: leftMs() });
     const link = await this.#cluster.linkToAnswering(node);
+    requireFeature(link, call[0]);
     return responseOf(await this.#cluster.changeOnce(link, FrameType.ChannelCall, header, leftMs())) as Answer<N>;
   }
 
@@ -199,6 +204,10 @@ export class QueueLink {
       })) as Answer<'route'>;
     return leader === 0 || leader === node ? asked : cluster.linkToAnswering(leader);
   }
+}
+
+function requireFeature(link: NodeLink, name: Name): void {
+  if (BY_JOB_ID.has(name) && !supports(link.featureLevel, 'job-queues')) throw noJobIds();
 }
 
 /** A node of level 12 passes on the error of one message, also if it has stored others of the batch. */

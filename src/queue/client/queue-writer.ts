@@ -168,7 +168,7 @@ export class QueueWriter {
     const messages = batch.map(({ message }) => this.#marked(message));
     const shard = this.#knownId === undefined ? undefined : shardOf(this.#knownId);
     try {
-      const [id, results] = await this.#link.call<'publish'>(['publish', batch[0]!.target, messages], {
+      const [id, results] = await this.#link.call<'publish'>(['publish', batch[0]!.target, messages, true], {
         shard,
         limit: this.#limit,
       });

@@ -135,6 +135,7 @@ const CONSUMER: Rules<ConsumeOptions> = {
   client: ANY,
   reconnect: BOOLEAN,
   handlers: ANY,
+  isWorker: BOOLEAN,
   zeroCopy: BOOLEAN,
   sharesAnswers: BOOLEAN,
 };
@@ -222,7 +223,7 @@ export function checkPeek(count: number, options: object): void {
 }
 
 export function checkRedrive(options: object): void {
-  checkFields('redrive options', options, { to: NAME, limit: integer(0) });
+  checkFields('redrive options', options, { to: NAME, limit: integer(0), id: NAME });
 }
 
 export function checkConsumer(options: ConsumeOptions): void {

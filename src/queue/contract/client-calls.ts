@@ -28,6 +28,7 @@ export type SentMessage = readonly [
   /** The publish of the producer's previous message may have failed, so the numbers that this one skips must not count as stored. */
   mayFollowFailure?: boolean,
 ];
+export type SentListing = readonly [fields: Omit<QueuedMessage, 'message'>, message: Buffer];
 export type Refusal = readonly [code: VarveError['code'], message: string];
 /** False if the queue was full. */
 export type PublishResult = boolean | 'duplicate' | Refusal;
@@ -62,14 +63,20 @@ export interface QueueCalls {
   start(): null;
   declare(name: string, settings: QueueSettings): Declaration;
   find(name: string): Queue;
-  /** @returns the queue's id, and a result for each message */
-  publish(queue: QueueTarget, messages: readonly SentMessage[]): [id: number, PublishResult[]];
+  /** @param areJobs a client of 0.8.0 leaves it out, and expects no refusal of a job @returns the queue's id, and a result for each message */
+  publish(queue: QueueTarget, messages: readonly SentMessage[], areJobs?: true): [id: number, PublishResult[]];
   stats(queue: QueueTarget): QueueStats;
-  peek(queue: QueueTarget, count: number, state: 'ready' | 'delayed'): [Omit<QueuedMessage, 'message'>, Buffer][];
+  peek(queue: QueueTarget, count: number, state: 'ready' | 'delayed'): SentListing[];
+  findJob(queue: QueueTarget, id: string): SentListing | null;
+  removeJob(queue: QueueTarget, id: string): boolean;
+  /** Whether dead letters or failed jobs would go to a queue of this name. */
+  isTarget(name: string): boolean;
   purge(queue: QueueTarget): number;
   delete(queue: QueueTarget, ifUnused: boolean, ifEmpty: boolean): number;
   /** Moves some messages from the head, at most `limit`. @returns how many */
   redrive(queue: QueueTarget, to: string | null, limit: number): number;
+  /** A call of its own, since a node of 0.8.0 would ignore the id, and move other messages. */
+  redriveJob(queue: QueueTarget, to: string | null, limit: number, id: string): number;
 }
 
 /** Only the shard's leader answers these. All but `open` and `end` fail with SESSION_EXPIRED once the session has ended. */

@@ -55,11 +55,12 @@ export interface QueueEngine extends Queues {
   /** Resolves once this node has released the consumers, messages and exclusive queues of clients that have disconnected. @internal */
   whenDeparted(): Promise<void>;
   /**
-   * Stores a message in each of these queues. The message is copied before this returns.
+   * Stores a message in each of these queues. The message is copied before this returns. An array of queues is a broker's form:
+   * it makes no queue a job queue, and its `id` counts only for `deduplicationMs`.
    * @returns true once a majority has flushed it for all queues; false if a queue was full, in which case the others
    *   keep it
-   * @throws VarveError INVALID_ARGUMENT, BATCH_TOO_LARGE, DISK_FULL, OVERLOADED: nothing was stored; UNKNOWN_QUEUE if a queue has
-   *   been deleted, in which case the others keep it too
+   * @throws VarveError INVALID_ARGUMENT, BATCH_TOO_LARGE, DISK_FULL, OVERLOADED, QUEUE_FULL, DUPLICATE_ID: nothing was stored; UNKNOWN_QUEUE
+   *   if a queue has been deleted, in which case the others keep it too
    */
   publish(
     queues: string | Queue | readonly Queue[],

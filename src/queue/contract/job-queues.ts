@@ -3,11 +3,16 @@
  * Applications and brokers make the same declarations, so a queue becomes one by its first worker or job, and its shard stores that mark.
  */
 import { isRevisable } from './revisions.js';
-import type { Queue, QueueSettings } from './types.js';
+import type { Queue, QueueSettings, QueueStats } from './types.js';
 
 const FAILED = '/failed';
 /** A name is cut to this length before a suffix is added, so that the result is a valid name. */
 const MAX_STEM_LENGTH = 1000;
+
+/** The counts of a queue for dead letters or failed jobs, before the first one has created it. */
+export function emptyStats(): QueueStats {
+  return { ready: 0, readyBytes: 0, unacknowledged: 0, delayed: 0, consumers: 0, oldestAt: undefined };
+}
 
 /** The metadata that the engine stores. Any other is a broker's. */
 interface OwnMetadata {

@@ -28,7 +28,7 @@ export interface Message {
   readonly protocol?: string | undefined;
   /** The publishing protocol's own metadata, which the engine stores unread. Together with all other fields but the body, up to 1 MiB. */
   readonly header?: Buffer | undefined;
-  /** An id for deduplication, of up to 1,024 characters. */
+  /** An id of up to 1,024 characters. It is unique among a job queue's waiting jobs, or within a queue's `deduplicationMs`. */
   readonly id?: string | undefined;
   /**
    * The producer's name, which deduplicates together with `sequence`, in any queue. A message is confirmed but dropped
@@ -40,7 +40,10 @@ export interface Message {
   readonly sequence?: number | undefined;
   /** Set if the `producer` never reuses sequences, even after a restart. Its latest sequences are then remembered for a day. */
   readonly isProducerUnique?: boolean | undefined;
-  /** The message's group. While a consumer holds messages of a group, no other consumer gets any of that group. */
+  /**
+   * The message's group. While a consumer holds messages of a group, no other consumer gets any of that group. A job queue's
+   * workers run one job of a group at a time.
+   */
   readonly group?: string | undefined;
   /** The media type of the body. */
   readonly contentType?: string | undefined;
@@ -68,13 +71,16 @@ export interface Message {
 export interface QueueSettings {
   /** The TTL of messages whose own `ttlMs` is absent or longer. */
   readonly ttlMs?: number | undefined;
-  /** The highest effective priority, up to 255; higher ones are treated as this one. Default 0. */
+  /** The highest effective priority, up to 255; higher ones are treated as this one. Default: 255 in a job queue, otherwise 0. */
   readonly maxPriority?: number | undefined;
   /** The most ready messages that the queue holds. */
   readonly maxLength?: number | undefined;
   /** The limit on the total body size of ready messages. */
   readonly maxBytes?: number | undefined;
-  /** At a limit: dead-letter the oldest message (default), refuse the new one, or refuse and dead-letter it. */
+  /**
+   * At a limit: dead-letter the oldest message, refuse the new one, or refuse and dead-letter it. By default a job queue refuses with
+   * QUEUE_FULL, and any other queue does the first.
+   */
   readonly overflow?: 'drop-head' | 'reject' | 'reject-dead-letter' | undefined;
   /** 'drop-head' takes the oldest message of the highest priority, as RabbitMQ's classic queues do, even if it has just arrived. */
   readonly dropsByPriority?: boolean | undefined;
@@ -84,7 +90,10 @@ export interface QueueSettings {
   readonly backoffMs?: readonly number[] | undefined;
   /** A message is dead-lettered when this many deliveries have failed. */
   readonly maxDeliveries?: number | undefined;
-  /** Where dead letters go: to the named queue, or wherever the named router sends them. Default: they are dropped. */
+  /**
+   * Where dead letters go: to the named queue, or wherever the named router sends them. By default a job queue's failed jobs go to
+   * `<queue>/failed`, and all others are dropped.
+   */
   readonly deadLetter?: { readonly queue: string } | { readonly router: string } | undefined;
   /**
    * Only the oldest consumer gets messages. The next takes over once the active one is cancelled and has no unsettled messages. A consumer
@@ -291,6 +300,8 @@ export interface ConsumeOptions extends TakeOptions {
   readonly prefetch?: number | undefined;
   /** The `RunningHandlers` that this consumer shares with earlier ones. @internal */
   readonly handlers?: unknown;
+  /** Set by `work`: see job-queues.ts. @internal */
+  readonly isWorker?: boolean | undefined;
   /** Consumers with a lower priority get messages only while those with a higher one are full. Default 0. */
   readonly priority?: number | undefined;
   /** If true, the consumer must be the queue's only one, and no other can be added. */

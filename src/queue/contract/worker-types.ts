@@ -51,7 +51,8 @@ export interface NewMessage extends Omit<Message, 'body'> {
 /** Options of `Queues.publish`. */
 export interface JobPublishOptions extends PublishOptions {
   /**
-   * Called before `publish` resolves to true, if a queue has dropped the message because its `id` was stored within `deduplicationMs`.
+   * Called before `publish` resolves to true, if a queue has dropped the message because a waiting job has its `id`, or because that was stored
+   * within `deduplicationMs`. Without this option, a message that differs from the waiting job is refused with DUPLICATE_ID.
    */
   readonly onDuplicate?: (() => void) | undefined;
 }
@@ -75,9 +76,9 @@ export interface Queues {
   declare(name: string, settings?: QueueSettings): Promise<Declaration>;
   /**
    * Stores a message in a queue, or in each of several. Calls for one queue take effect in call order.
-   * @returns true once it is flushed; false if a queue was full
-   * @throws VarveError UNKNOWN_QUEUE, BATCH_TOO_LARGE, DISK_FULL, NOT_AUTHORIZED; after 30 s without a leader, OUTCOME_UNKNOWN
-   *   if the message may be stored, and otherwise TIMEOUT or SESSION_EXPIRED
+   * @returns true once it is flushed; false if a full queue has refused it by its `overflow`
+   * @throws VarveError UNKNOWN_QUEUE, QUEUE_FULL, DUPLICATE_ID, BATCH_TOO_LARGE, DISK_FULL, NOT_AUTHORIZED; after 30 s without a leader,
+   *   OUTCOME_UNKNOWN if the message may be stored, and otherwise TIMEOUT or SESSION_EXPIRED
    */
   publish(queue: string | Queue | readonly Queue[], message: NewMessage, options?: JobPublishOptions): Promise<boolean>;
   /**
@@ -86,7 +87,7 @@ export interface Queues {
    * @throws VarveError INVALID_ARGUMENT, UNKNOWN_QUEUE, NOT_AUTHORIZED; QUEUE_IN_USE if another consumer is exclusive
    */
   work(name: string, handler: JobHandler, options?: WorkOptions): Promise<QueueWorker>;
-  /** The counts of a queue. */
+  /** The counts of a queue. One for failed jobs reads as empty before the first failure has created it, here and below. */
   stats(queue: string | Queue): Promise<QueueStats>;
   /**
    * Lists up to `count` (at most 1,000) messages without taking them: the ready ones from the head, or the delayed ones that are due first.
@@ -98,10 +99,22 @@ export interface Queues {
     options?: { readonly state?: 'ready' | 'delayed' },
   ): Promise<ListedMessage[]>;
   /**
-   * Moves the ready messages of a dead-letter queue back to the queues that they came from, or to the queue `to`, with new attempts.
+   * Moves the ready messages of a dead-letter queue back to the queues that they came from, or to the queue `to`, with new attempts. With
+   * `id`, it reads the queue, and moves only the messages with that id, up to 256.
    * @returns how many it has moved, at most `limit`
    */
-  redrive(queue: string | Queue, options?: { readonly to?: string; readonly limit?: number }): Promise<number>;
+  redrive(
+    queue: string | Queue,
+    options?: { readonly to?: string; readonly limit?: number; readonly id?: string },
+  ): Promise<number>;
+  /**
+   * Reads the ready or delayed job that was published with this id.
+   * @returns undefined if there is none, or it is running
+   * @throws VarveError UNKNOWN_QUEUE; INVALID_ARGUMENT for a broker's queue; UNSUPPORTED_VERSION below feature level 13
+   */
+  findJob(queue: string | Queue, id: string): Promise<ListedMessage | undefined>;
+  /** Removes the job that `findJob` would find. @returns false if there is none; @throws as `findJob` */
+  removeJob(queue: string | Queue, id: string): Promise<boolean>;
   /** Drops the ready and delayed messages. @returns how many */
   purge(queue: string | Queue): Promise<number>;
   /** Deletes a queue. @returns how many messages were ready; @throws VarveError QUEUE_IN_USE, QUEUE_NOT_EMPTY */

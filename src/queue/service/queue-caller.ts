@@ -3,6 +3,8 @@ import { DECLARABLE_NAME } from '../../access/queue-names.js';
 import type { Origin } from '../../concurrency/change-origin.js';
 import { check } from '../../errors/arguments.js';
 import { type Node, type Operation, type Resource, VarveError } from '../../main.js';
+import { NAME } from '../contract/arguments.js';
+import { sourceByName, sourceOf } from '../contract/job-queues.js';
 import type { Requester } from '../contract/rights.js';
 import type { Queue } from '../contract/types.js';
 import type { Engine } from '../engine.js';
@@ -33,12 +35,19 @@ export class QueueCaller implements Requester {
   readonly origin: Origin;
   readonly #node: Node;
   readonly #held: HeldBytes;
+  readonly #queueOf: (name: string) => Queue | undefined;
 
-  constructor(node: Node, held: HeldBytes, { access, origin }: ChannelClient) {
+  constructor(
+    node: Node,
+    held: HeldBytes,
+    queueOf: (name: string) => Queue | undefined,
+    { access, origin }: ChannelClient,
+  ) {
     this.access = access;
     this.origin = origin;
     this.#node = node;
     this.#held = held;
+    this.#queueOf = queueOf;
   }
 
   get user(): string {
@@ -50,7 +59,16 @@ export class QueueCaller implements Requester {
     return new VarveError('NOT_AUTHORIZED', `${what} is denied to ${this.user || 'a client without a certificate'}`);
   }
 
+  /** The rights on a job queue also cover the queue that the engine creates for its failed jobs, and so do the denials. */
   may(operation: Operation | 'any', name: string): boolean {
+    const source = this.#sourceOf(name);
+    if (source === undefined) return this.mayByName(operation, name);
+    const isDenied = [name, source].some((each) => this.access.isDenied(operation, { type: 'queue', name: each }));
+    return !isDenied && (this.mayByName(operation, name) || this.mayByName(operation, source));
+  }
+
+  /** Like `may`, for a right that must hold whichever queue gets the name. */
+  mayByName(operation: Operation | 'any', name: string): boolean {
     const resource = { type: 'queue', name } as const;
     if (operation !== 'any') return this.access.allows(operation, resource);
     const hasRight = (['produce', 'consume', 'admin'] as const).some((each) => this.access.allows(each, resource));
@@ -59,10 +77,15 @@ export class QueueCaller implements Requester {
 
   /** Call it before looking the queue up, so that a refusal does not tell whether it exists. @throws VarveError NOT_AUTHORIZED */
   require(operation: Operation | 'any', name: string): void {
+    check('queue name', name, NAME);
+    check('queue name', this.#sourceOf(name) ?? name, DECLARABLE_NAME);
+    if (!this.may(operation, name)) this.#deny(operation, name);
+  }
+
+  /** Like `require`, by `mayByName`. */
+  requireByName(operation: Operation, name: string): void {
     check('queue name', name, DECLARABLE_NAME);
-    if (this.may(operation, name)) return;
-    this.access.denied(operation, { type: 'queue', name });
-    throw this.refusal(operation, { type: 'queue', name });
+    if (!this.mayByName(operation, name)) this.#deny(operation, name);
   }
 
   /** Like `require`, and refuses the queues that only a broker can serve. @throws VarveError NOT_AUTHORIZED, INVALID_ARGUMENT */
@@ -124,5 +147,17 @@ export class QueueCaller implements Requester {
       'OVERLOADED',
       `${problem}; the limits are ${limit} and half of that. A worker counts once for each ${DELIVERIES_PER_WORKER} of its concurrency`,
     );
+  }
+
+  #deny(operation: Operation | 'any', name: string): never {
+    this.access.denied(operation, { type: 'queue', name });
+    throw this.refusal(operation, { type: 'queue', name });
+  }
+
+  /** The queue whose failed jobs are in this one, or will be if this one is missing. */
+  #sourceOf(name: string): string | undefined {
+    const byName = sourceByName(name);
+    const queue = byName === undefined ? undefined : this.#queueOf(name);
+    return queue === undefined ? byName : sourceOf(queue);
   }
 }

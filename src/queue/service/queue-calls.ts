@@ -3,21 +3,24 @@ import { unknownQueue } from '../contract/refusals.js';
 import { NO_CLIENT, requireAwaited } from '../../concurrency/change-origin.js';
 import { check, integer, invalid, oneOf } from '../../errors/arguments.js';
 import { type Node, VarveError } from '../../main.js';
-import { checkDeclaration, DELETED } from '../contract/arguments.js';
+import { checkDeclaration, DELETED, NAME } from '../contract/arguments.js';
 import {
   CLIENT_BATCH_MESSAGES,
   CLIENT_MESSAGE_BYTES,
   type PublishResult,
   type QueueCalls,
   type QueueTarget,
+  type SentListing,
   type SentMessage,
   type Served,
 } from '../contract/client-calls.js';
 import { decodeMessage, encodeMessage, MAX_DEAD_LETTER_HEAD_BYTES } from '../contract/message-format.js';
 import type { Declaration, Message, Queue, QueueSettings, QueueStats } from '../contract/types.js';
 import { isRecoverableElsewhere } from '../contract/waiting.js';
+import type { ListedMessage } from '../contract/worker-types.js';
 import { addDeclarer, declarerFor, replaceDeclarers, rightsToForward, withDeclarer } from '../declarers.js';
 import type { Engine } from '../engine.js';
+import type { PublishKind } from '../publisher.js';
 import { redriveHead } from '../redrive.js';
 import type { QueueCaller } from './queue-caller.js';
 
@@ -50,13 +53,13 @@ export class QueueService implements Served<Omit<QueueCalls, 'route' | 'start'>>
       if ((settings.revision ?? 0) <= (queue.settings.revision ?? 0))
         return { queue: shown(queue), isNew: false, stats: await engine.touch(known) };
     }
-    caller.require('admin', name);
-    if (known !== undefined) caller.requireOnQueue(engine, 'admin', known);
+    if (known === undefined) caller.requireByName('admin', name);
+    else caller.requireOnQueue(engine, 'admin', known);
     const target = (settings.deadLetter as { readonly queue: string } | undefined)?.queue;
     if (target !== undefined) {
       // Dead-lettering shows this queue's messages to the readers of its target.
-      caller.require('consume', name);
-      caller.require('produce', target);
+      caller.requireByName('consume', name);
+      caller.requireByName('produce', target);
       const existing = engine.topology.queue(target);
       if (existing !== undefined) engine.topicQueues?.authorize?.(caller, 'produce', existing);
     }
@@ -74,7 +77,11 @@ export class QueueService implements Served<Omit<QueueCalls, 'route' | 'start'>>
     return shown(this.#queue([name], 'any'));
   }
 
-  async publish(target: QueueTarget, messages: readonly SentMessage[]): Promise<[number, PublishResult[]]> {
+  async publish(
+    target: QueueTarget,
+    messages: readonly SentMessage[],
+    areJobs?: true,
+  ): Promise<[number, PublishResult[]]> {
     const engine = this.#engine;
     const queue = this.#queue(target, 'produce');
     const isValid =
@@ -87,7 +94,9 @@ export class QueueService implements Served<Omit<QueueCalls, 'route' | 'start'>>
     return this.#caller.holding(bytes, async () => {
       // A client closes the connection of an attempt that it gives up. Its sequence numbers stop a repeat for only ten minutes.
       await requireAwaited(this.#node.environment, this.#caller.origin);
-      const results = await Promise.allSettled(messages.map((message) => this.#publishOne(queue, message)));
+      const results = await Promise.allSettled(
+        messages.map((message) => this.#publishOne(queue, message, areJobs === true ? 'client-job' : 'message')),
+      );
       // The client sends the whole batch again, since a message that it skipped would later count as stored.
       const failures = results.flatMap((each) => (each.status === 'rejected' ? [each.reason as VarveError] : []));
       if (failures.length > 0) throw errorOfBatch(failures, results.length);
@@ -105,13 +114,25 @@ export class QueueService implements Served<Omit<QueueCalls, 'route' | 'start'>>
     const queue = this.#queue(target, 'consume');
     return this.#caller.holding(CLIENT_MESSAGE_BYTES, async () => {
       const listed = await this.#engine.list(queue, state, { messages: count, bytes: CLIENT_MESSAGE_BYTES });
-      const encoded = listed.map(({ message }) => encodeMessage(message, ANY_SIZE));
-      if (encoded.length === 1 && encoded[0]!.length > CLIENT_MESSAGE_BYTES + 512 * 1024) {
-        const problem = `the first message of queue ${JSON.stringify(queue.name)} has ${encoded[0]!.length} bytes`;
-        throw new VarveError('BATCH_TOO_LARGE', `${problem}, which only a worker can get: see "varve queue peek"`);
-      }
-      return listed.map(({ message, ...rest }, i) => [rest, encoded[i]!]);
+      return listed.map((each) => sentOf(each, queue));
     });
+  }
+
+  findJob(target: QueueTarget, id: string): Promise<SentListing | null> {
+    const queue = this.#queue(target, 'consume');
+    return this.#caller.holding(CLIENT_MESSAGE_BYTES, async () => {
+      const found = await this.#engine.findJob(queue, id);
+      return found === undefined ? null : sentOf(found, queue);
+    });
+  }
+
+  removeJob(target: QueueTarget, id: string): Promise<boolean> {
+    return this.#engine.removeJobFor(this.#caller.origin, this.#queue(target, 'consume'), id);
+  }
+
+  isTarget(name: string): Promise<boolean> {
+    this.#caller.require('any', name);
+    return this.#engine.shards.isTarget(name);
   }
 
   async purge(target: QueueTarget): Promise<number> {
@@ -130,25 +151,35 @@ export class QueueService implements Served<Omit<QueueCalls, 'route' | 'start'>>
   }
 
   redrive(target: QueueTarget, to: string | null, limit: number): Promise<number> {
+    return this.#redrive(target, to, limit, undefined);
+  }
+
+  redriveJob(target: QueueTarget, to: string | null, limit: number, id: string): Promise<number> {
+    return this.#redrive(target, to, limit, check('id', id, NAME));
+  }
+
+  #redrive(target: QueueTarget, to: string | null, limit: number, id: string | undefined): Promise<number> {
     const source = this.#queue(target, 'consume');
     const targetOf = (name: string): Queue => this.#queue([name], 'produce');
     return this.#caller.holding(CLIENT_MESSAGE_BYTES, () =>
-      redriveHead(this.#engine, source, to ?? undefined, limit, targetOf, this.#caller.origin),
+      redriveHead(this.#engine, source, to ?? undefined, limit, targetOf, this.#caller.origin, id),
     );
   }
 
   /** @throws only errors after which the batch must be sent again */
-  async #publishOne(queue: Queue, sent: SentMessage): Promise<PublishResult> {
+  async #publishOne(queue: Queue, sent: SentMessage, kind: PublishKind): Promise<PublishResult> {
     const [bytes, producer, sequence, isProducerUnique, mayFollowFailure] = sent;
     try {
       let result: PublishResult | undefined;
       const message = { ...decoded(bytes), producer, sequence, isProducerUnique };
       // A redrive would take the message to that queue. Without the field, deduplication would drop a job that is retried by hand.
-      if (message.deadLetterQueue !== undefined && !this.#caller.may('produce', message.deadLetterQueue))
+      if (message.deadLetterQueue !== undefined && !this.#caller.mayByName('produce', message.deadLetterQueue))
         message.deadLetterQueue = queue.name;
       if (mayFollowFailure && sequence > 0)
         this.#engine.publisher.noteRefusal([queue], { producer, sequence: sequence - 1 });
-      const isStored = await this.#engine.publish([queue], message, { onDuplicate: () => (result = 'duplicate') });
+      const isStored = await this.#engine.publishAs(kind, [queue], message, {
+        onDuplicate: () => (result = 'duplicate'),
+      });
       return result ?? isStored;
     } catch (error) {
       const refusal = error instanceof VarveError ? ([error.code, error.message] as const) : undefined;
@@ -185,6 +216,14 @@ function errorOfBatch(failures: readonly VarveError[], count: number): VarveErro
   const cause = failures.find(({ code }) => code === 'OUTCOME_UNKNOWN') ?? failures[0]!;
   if (failures.length === count) return cause;
   return new VarveError('OUTCOME_UNKNOWN', `only a part of the batch was stored: ${cause.message}`, { cause });
+}
+
+/** @throws VarveError BATCH_TOO_LARGE */
+function sentOf({ message, ...rest }: ListedMessage, queue: Queue): SentListing {
+  const bytes = encodeMessage(message, ANY_SIZE);
+  if (bytes.length <= CLIENT_MESSAGE_BYTES + 512 * 1024) return [rest, bytes];
+  const problem = `this message of queue ${JSON.stringify(queue.name)} has ${bytes.length} bytes`;
+  throw new VarveError('BATCH_TOO_LARGE', `${problem}, which only a worker can get: see "varve queue peek"`);
 }
 
 /** A queue without its metadata, which names its declarer. */

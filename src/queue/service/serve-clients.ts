@@ -8,6 +8,7 @@ import { invalid } from '../../errors/arguments.js';
 import { type Node, VarveError } from '../../main.js';
 import { pinQueue } from '../administration.js';
 import { CLIENT_CHANNEL, type QueueCalls, type SessionName, type WorkerCalls } from '../contract/client-calls.js';
+import type { Queue } from '../contract/types.js';
 import type { Engine } from '../engine.js';
 import { SHARD_TOPIC } from '../shard-reader.js';
 import { type ChannelClient, HeldBytes, QueueCaller } from './queue-caller.js';
@@ -25,10 +26,14 @@ const QUEUE_CALLS = {
   find: 'adds',
   stats: 'adds',
   peek: 'adds',
+  findJob: 'adds',
+  isTarget: 'adds',
   publish: 'ordered',
   purge: 'undoes',
   delete: 'undoes',
   redrive: 'undoes',
+  redriveJob: 'undoes',
+  removeJob: 'undoes',
 } as const satisfies Record<Exclude<keyof QueueCalls, 'route' | 'start'>, string>;
 const WORKER_CALLS: readonly unknown[] = [
   ...(['open', 'consume', 'poll', 'read', 'settle', 'reject', 'extend', 'drain', 'cancel', 'end'] as const),
@@ -57,9 +62,12 @@ class ClientService {
   constructor(node: Node, open: () => Promise<unknown>) {
     this.#node = node;
     this.#open = open;
+    const queueOf = (name: string): Queue | undefined => this.engine?.topology.queue(name);
     const answer = (request: unknown, _from: number, client?: object): unknown =>
       // A node asks only whether this one serves clients.
-      client === undefined ? null : this.#answer(request, new QueueCaller(node, this.#held, client as ChannelClient));
+      client === undefined
+        ? null
+        : this.#answer(request, new QueueCaller(node, this.#held, queueOf, client as ChannelClient));
     node.channel(CLIENT_CHANNEL).serve(answer, { admins: true, everyone: true });
   }
 
@@ -94,7 +102,7 @@ class ClientService {
       caller.require('any', queue);
       if (name !== 'declare') throw unknownQueue(queue);
       checkClientsDeclaration(queue, given[1]);
-      caller.require('admin', queue);
+      caller.requireByName('admin', queue);
     };
     const engine = this.engine ?? (await this.#start(requireCreator));
     const requireSame = pinQueue(engine.topology, queue);

@@ -245,8 +245,12 @@ export class WorkerService implements Served<WorkerCalls> {
     );
     const revisions = new Map<number, Revision>();
     const dateOf = leader.clock.converter();
-    const deliveries = holds.map(({ number, id, queue: { queue }, message }, i): SentDelivery => {
-      if (!revisions.has(queue.id)) revisions.set(queue.id, revisionOf(queue.settings));
+    const deliveries = holds.map(({ number, id, queue: { queue, retries }, message }, i): SentDelivery => {
+      if (!revisions.has(queue.id))
+        revisions.set(
+          queue.id,
+          revisionOf({ ...queue.settings, deadLetter: queue.settings.deadLetter ?? retries?.deadLetter }),
+        );
       return [
         number,
         id,
