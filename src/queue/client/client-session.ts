@@ -9,7 +9,14 @@ import { VarveError } from '../../main.js';
 import type { DeliveryPage, SentDelivery, SessionName } from '../contract/client-calls.js';
 import { withRevision } from '../contract/revisions.js';
 import type { Queue } from '../contract/types.js';
-import { type CommandOf, type MessageRow, type Outcome, shardOf } from '../shard/shard-commands.js';
+import {
+  addSettlement,
+  type CommandOf,
+  type MessageRow,
+  type Outcome,
+  type Settlement,
+  shardOf,
+} from '../shard/shard-commands.js';
 import { type DeliveryHost, HeldDelivery, SETTLE_DELIVERIES } from '../shard-session.js';
 import type { JobListener, Subscription } from '../worker.js';
 import { ClientConsumer } from './client-consumer.js';
@@ -22,7 +29,7 @@ const POLL_SLACK_MS = 3000;
 
 /** Settlements that leave together, at the end of this turn of the event loop. */
 interface Settlements {
-  readonly list: [outcome: Outcome, deliveries: number[]][];
+  readonly list: Settlement[];
   count: number;
   /** Resolves with the positions of those that had no effect; with undefined if the session has ended. */
   readonly missed: Promise<ReadonlySet<number> | undefined>;
@@ -100,13 +107,18 @@ export class ClientSession implements DeliveryHost {
     return (await answer) === true;
   }
 
-  settle(outcome: Outcome, number: number): Promise<boolean> {
+  settle(
+    outcome: Outcome,
+    number: number,
+    _mayWait?: boolean,
+    _sharesAnswer?: boolean,
+    isExcused?: true,
+  ): Promise<boolean> {
     if (this.#unsent === undefined || this.#unsent.count === SETTLE_DELIVERIES)
       this.#unsent = this.#collectSettlements();
     const { list, missed } = this.#unsent;
     const position = this.#unsent.count++;
-    if (list.at(-1)?.[0] === outcome) list.at(-1)![1].push(number);
-    else list.push([outcome, [number]]);
+    addSettlement(list, outcome, number, isExcused);
     return missed.then((positions) => positions?.has(position) === false);
   }
 

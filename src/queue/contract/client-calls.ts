@@ -91,7 +91,7 @@ export interface WorkerCalls {
   /** @returns the positions of the deliveries that the session no longer held */
   settle(
     session: SessionName,
-    settlements: readonly (readonly [outcome: string | number, deliveries: number[]])[],
+    settlements: readonly (readonly [outcome: string | number, deliveries: number[], isExcused?: true])[],
   ): number[];
   reject(session: SessionName, delivery: number, detail: Buffer): boolean;
   extend(session: SessionName, delivery: number, ms: number | null): boolean;

@@ -234,8 +234,11 @@ export interface Delivery extends QueuedMessage {
   release(delayMs?: number): Promise<boolean>;
   /** Like `release`, but the message goes after all others, with priority 0. In a queue with `tickets` it keeps its place. */
   postpone(): Promise<boolean>;
-  /** Puts the message back in its place at once, without counting the delivery. For messages that the application has never seen. */
-  requeue(): Promise<boolean>;
+  /**
+   * Puts the message back in its place without using an attempt. With `delayMs`, it comes again after that time as a redelivery, and its group
+   * waits; below feature level 13, that does use an attempt. Without, it returns at once, as if the application had never seen it.
+   */
+  requeue(delayMs?: number): Promise<boolean>;
   /** Dead-letters the message. The first 1,024 characters of the reason, or of the error's message, become its `deadLetterDetail`. */
   reject(reason?: string | Error): Promise<boolean>;
   /**

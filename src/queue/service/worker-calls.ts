@@ -161,7 +161,10 @@ export class WorkerService implements Served<WorkerCalls> {
     const isValid = Array.isArray(given) && given.every(isSettlement);
     if (!isValid || given.reduce((count, [, numbers]) => count + numbers.length, 0) > SETTLE_DELIVERIES)
       throw invalid('settlements', typeof given, `outcomes for up to ${SETTLE_DELIVERIES} deliveries`);
-    const settlements = given.map(([outcome, numbers]): Settlement => [outcome as Outcome, numbers]);
+    const settlements = given.map(
+      ([outcome, numbers, isExcused]): Settlement =>
+        isExcused === true ? [outcome as Outcome, numbers, true] : [outcome as Outcome, numbers],
+    );
     return this.#run(this.#find(session), ['settle', settlements, true]) as Promise<number[]>;
   }
 

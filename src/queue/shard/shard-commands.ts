@@ -40,6 +40,18 @@ export type Outcome = 'ack' | 'reject' | 'release' | 'postpone' | 'unseen' | 'in
 /** With `isExcused`, a release after a delay counts as an interruption, and not as a failure. */
 export type Settlement = readonly [outcome: Outcome, deliveries: number[], isExcused?: true];
 
+/** Adds a delivery to a list of settlements. Consecutive ones with the same outcome share an item. */
+export function addSettlement(
+  list: Settlement[],
+  outcome: Outcome,
+  delivery: number,
+  isExcused: true | undefined,
+): void {
+  const last = list.at(-1);
+  if (last?.[0] === outcome && last[2] === isExcused) last[1].push(delivery);
+  else list.push(isExcused ? [outcome, [delivery], true] : [outcome, [delivery]]);
+}
+
 /** How much memory a session's unsettled deliveries may take on its node: see session-holds.ts. */
 export interface HoldQuota {
   readonly bytes: number;
