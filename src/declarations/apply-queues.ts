@@ -97,7 +97,7 @@ async function declareWithSettings(engine: QueueEngine, item: PlannedQueue): Pro
 }
 
 async function declareExactly(engine: QueueEngine, name: string, settings: QueueSettings): Promise<void> {
-  const { queue } = await engine.declare(name, settings);
+  const { queue } = await engine.declareUnchecked(name, settings);
   for (const [key, value] of Object.entries(settings)) {
     if (isDeepStrictEqual(queue.settings[key as keyof QueueSettings], value)) continue;
     throw new VarveError(
@@ -115,7 +115,7 @@ export async function declareForJms(node: Node, plan: Plan, applyEach: ApplyEach
   await applyEach(plan.queues, (item) => {
     if (item.settings !== undefined) return declareWithSettings(engine, item);
     const queueName = queueNameOf({ type: 'queue', name: item.name });
-    return engine.declare(queueName, jms.settingsOf(queueName));
+    return engine.declareUnchecked(queueName, jms.settingsOf(queueName));
   });
 }
 

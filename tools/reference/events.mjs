@@ -49,7 +49,7 @@ export const EVENTS = {
   'job-failed':
     'The handler of a worker on a `queue` threw. The job has this `id`, if it was given one. Its `outcome` is `retried`, `dead-lettered` or `dropped`, or `settled` if the handler has decided that',
   'queue-settings-differ':
-    'A program has declared a `queue` that exists with other settings, which it keeps. The `message` names both values, and says how to change them',
+    'A program has declared a `queue` with an older revision, or with a newer one that it may not apply. The queue keeps its settings. The `message` names both values, and says how to change them',
   'kafka-request-failed': 'A Kafka request failed unexpectedly. Report it with the `stack`',
   'deliveries-held-back': 'Unacknowledged messages fill their memory. Set a prefetch, or raise `--memory-limit-bytes`',
   'memory-alarm':

@@ -18,7 +18,7 @@ import {
 import { CLIENT_MESSAGE_BYTES, LEASE_MS, type QueueTarget, type SentListing } from '../contract/client-calls.js';
 import { emptyStats } from '../contract/job-queues.js';
 import { decodeMessage, encodeMessage } from '../contract/message-format.js';
-import { DeclarationWarnings } from '../contract/revisions.js';
+import { DeclarationCheck } from '../contract/declaration-check.js';
 import type { Declaration, Queue, QueueSettings, QueueStats } from '../contract/types.js';
 import type { Lifetime } from '../contract/waiting.js';
 import type {
@@ -61,7 +61,7 @@ export async function openClient(options: ClientQueueOptions, runtime?: ClientRu
 class QueueClient implements Queues {
   readonly #link: QueueLink;
   readonly #jobs: ClientJobs;
-  readonly #warnings: DeclarationWarnings;
+  readonly #declarations: DeclarationCheck;
   /** The writers, by the name of their queue. */
   readonly #writers = new Map<string, QueueWriter>();
   #sweepAtSize = MAX_WRITERS;
@@ -72,7 +72,7 @@ class QueueClient implements Queues {
   constructor(link: QueueLink, leaseMs: number, onEvent: (event: NodeEvent) => void) {
     this.#link = link;
     this.#jobs = new ClientJobs(link, leaseMs, onEvent);
-    this.#warnings = new DeclarationWarnings(onEvent);
+    this.#declarations = new DeclarationCheck(onEvent);
     this.#producer = link.lifetime.environment.randomBytes(12).toString('base64url');
   }
 
@@ -80,7 +80,7 @@ class QueueClient implements Queues {
     checkDeclaration(name, given);
     const settings = copyOfData(given);
     const declaration = await this.#writerOf(name).declare(settings);
-    this.#warnings.compare(settings, declaration.queue);
+    this.#declarations.compare(settings, declaration.queue);
     return declaration;
   }
 

@@ -32,8 +32,13 @@ import type { JobPublishOptions, NewMessage, Queues } from './worker-types.js';
 export interface QueueEngine extends Queues {
   /** Queues by name, and the brokers' routing state. */
   readonly topology: Topology;
-  /** Creates a queue unless the name exists. @throws VarveError INVALID_ARGUMENT */
+  /**
+   * Like `Queues.declare`. A declaration with an owner, `metadata` or a router is a broker's, which must compare the settings itself.
+   * @throws VarveError INVALID_ARGUMENT
+   */
   declare(name: string, settings?: QueueSettings, owner?: QueueOwner): Promise<Declaration>;
+  /** Like `declare`, but an existing queue may have any settings. It borrows the given ones. @internal */
+  declareUnchecked(name: string, settings: QueueSettings): Promise<Declaration>;
   /** Deletes a queue. @returns how many messages were ready; @throws VarveError QUEUE_IN_USE, QUEUE_NOT_EMPTY */
   delete(queue: string | Queue, options?: { readonly ifUnused?: boolean; readonly ifEmpty?: boolean }): Promise<number>;
   /** Like `delete`, but the deletion is dropped if the client `origin` has gone: see concurrency/change-origin.ts. @internal */

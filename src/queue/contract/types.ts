@@ -118,7 +118,8 @@ export interface QueueSettings {
   readonly expiresMs?: number | undefined;
   /**
    * A declaration with a higher revision than the queue's (default 0) replaces its `maxDeliveries`, `backoffMs`, `ackTimeoutMs` and
-   * `deadLetter`, and removes those that it leaves out. Running jobs keep their deadlines.
+   * `deadLetter`, and removes those that it leaves out. Running jobs keep their deadlines. Unless the queue is a broker's, it also changes
+   * `ttlMs`, `deduplicationMs`, `maxPriority`, `maxLength`, `maxBytes` and `overflow`, if it has them.
    */
   readonly revision?: number | undefined;
   /** The broker's own plain data, such as the arguments of the declaration. The engine does not interpret it. */

@@ -69,9 +69,9 @@ export interface ListedMessage extends QueuedMessage {
  */
 export interface Queues {
   /**
-   * Creates a queue unless the name exists. An existing queue keeps its settings, with a warning if the given ones differ, unless they have a
-   * higher `revision`.
-   * @throws VarveError INVALID_ARGUMENT, NOT_AUTHORIZED
+   * Creates a queue unless the name exists. A higher `revision` changes an existing queue. A lower one, or a higher one without the right
+   * `admin`, only warns.
+   * @throws VarveError INVALID_ARGUMENT, also if the queue has this revision and other values; NOT_AUTHORIZED
    */
   declare(name: string, settings?: QueueSettings): Promise<Declaration>;
   /**

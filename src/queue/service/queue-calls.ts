@@ -50,7 +50,8 @@ export class QueueService implements Served<Omit<QueueCalls, 'route' | 'start'>>
     if (known !== undefined) {
       caller.requireOnQueue(engine, 'any', known);
       const queue = await engine.withRevision(known);
-      if ((settings.revision ?? 0) <= (queue.settings.revision ?? 0))
+      // A worker without the right to revise may be deployed before the program that has it.
+      if ((settings.revision ?? 0) <= (queue.settings.revision ?? 0) || !caller.may('admin', name))
         return { queue: shown(queue), isNew: false, stats: await engine.touch(known) };
     }
     if (known === undefined) caller.requireByName('admin', name);

@@ -665,7 +665,7 @@ export class Client implements Requester {
   }
 
   async #declare(name: string, settings: QueueSettings): Promise<Queue> {
-    const { queue, isNew } = await this.#engine.declare(name, settings);
+    const { queue, isNew } = await this.#engine.declareUnchecked(name, settings);
     if (isNew) this.access.changed('created', { type: 'queue', name });
     return queue;
   }

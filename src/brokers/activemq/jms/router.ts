@@ -259,7 +259,7 @@ export class Router {
       : stored;
     const queue =
       this.engine.topology.queue(DEAD_LETTER_QUEUE) ??
-      (await this.engine.declare(DEAD_LETTER_QUEUE, settingsOf(DEAD_LETTER_QUEUE))).queue;
+      (await this.engine.declareUnchecked(DEAD_LETTER_QUEUE, settingsOf(DEAD_LETTER_QUEUE))).queue;
     return {
       queues: [queue],
       message: { ...message, properties, deadLetterQueue: from.name, deadLetterReason: reason },
