@@ -187,7 +187,7 @@ async function openOnNode(node: Node, name: string, options: LinkOptions): Promi
   await cluster.sync(wait);
   checkPresence(name, cluster.view.topic(name) !== undefined, options);
   if (options.errorIfExists) await cluster.createTopic(name, topicOf(options), wait);
-  checkUsable(await cluster.ensureTopic(name, topicOf(options), wait), options);
+  checkUsable(await cluster.createIfMissing(name, topicOf(options), wait), options);
   const { route } = node.machine(name, 0);
   let isOpen = true;
   const attempt = async (_: Request, encode: () => Buffer, leftMs: number): Promise<unknown> => {

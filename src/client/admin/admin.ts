@@ -152,9 +152,10 @@ export class Admin {
   }
 
   /**
-   * Creates a topic unless it exists. An existing topic keeps its own settings, which the result shows. It waits up to
-   * `requestTimeoutMs` for enough nodes to join, so a program can call it at every start.
-   * @throws VarveError as `createTopic`, but never TOPIC_EXISTS; UNKNOWN_TOPIC if the topic was deleted at once
+   * Creates a topic unless it exists. It waits up to `requestTimeoutMs` for enough nodes to join, so a program can call it at every start.
+   * An existing topic keeps its partitions, replicas and properties. So it does its settings, if it was altered or is configured on the nodes.
+   * @throws VarveError as `createTopic`, but never TOPIC_EXISTS; INVALID_ARGUMENT if any other existing topic lacks a given setting;
+   *   UNKNOWN_TOPIC if the topic was deleted at once
    */
   ensureTopic(name: string, options: CreateTopicOptions = {}): Promise<TopicSummary> {
     return ensureTopic(this.#cluster, checkTopic(name), options, this.options.requestTimeoutMs);

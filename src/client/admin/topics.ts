@@ -9,7 +9,9 @@ import {
   type TopicDefaults,
   type TopicSettings,
 } from '../../cluster/topic-commands.js';
+import { type ExistingTopic, requireSettings } from '../../cluster/topic-differences.js';
 import { retry } from '../../concurrency/retry.js';
+import { copyOfData } from '../../concurrency/data-copy.js';
 import { VarveError } from '../../errors/errors.js';
 import { type DescribeClusterReplyHeader, type DescribeTopicsReplyHeader, FrameType } from '../../rpc/protocol.js';
 import { allTopicPages } from '../../rpc/pages.js';
@@ -84,19 +86,22 @@ export async function createTopic(cluster: ClusterClient, name: string, options:
 export async function ensureTopic(
   cluster: ClusterClient,
   name: string,
-  options: CreateTopicOptions,
+  given: CreateTopicOptions,
   timeoutMs: number,
 ): Promise<TopicSummary> {
+  const options = copyOfData(given);
   // Reading first lets a client without the right to create topics use one that exists.
-  const [existing] = await listTopics(cluster, [name]);
-  if (existing !== undefined) return existing;
-  const policy = { when: ({ code }: VarveError): boolean => code === 'NOT_ENOUGH_NODES', timeoutMs };
-  await retry(cluster.environment, policy, () => createTopic(cluster, name, options)).catch((error: unknown) => {
-    if (!(error instanceof VarveError && error.code === 'TOPIC_EXISTS')) throw error;
-  });
-  const [created] = await listTopics(cluster, [name]);
-  if (created === undefined) throw unknownTopic(name);
-  return created;
+  let [found] = await recordsOf(cluster, [name]);
+  if (found === undefined) {
+    const policy = { when: ({ code }: VarveError): boolean => code === 'NOT_ENOUGH_NODES', timeoutMs };
+    await retry(cluster.environment, policy, () => createTopic(cluster, name, options)).catch((error: unknown) => {
+      if (!(error instanceof VarveError && error.code === 'TOPIC_EXISTS')) throw error;
+    });
+    [found] = await recordsOf(cluster, [name]);
+  }
+  if (found === undefined) throw unknownTopic(name);
+  requireSettings(found, options);
+  return summaryOf(found);
 }
 
 export async function deleteTopic(cluster: ClusterClient, name: string): Promise<void> {
@@ -117,14 +122,21 @@ export async function addPartitions(cluster: ClusterClient, name: string, partit
 
 /** @param names the topics to list; default: all @returns the topics that exist, sorted by name */
 export async function listTopics(cluster: ClusterClient, names?: readonly string[]): Promise<TopicSummary[]> {
+  return (await recordsOf(cluster, names)).map(summaryOf).sort((a, b) => (a.name < b.name ? -1 : 1));
+}
+
+function summaryOf({ isAltered, ...summary }: TopicSummary & ExistingTopic): TopicSummary {
+  return summary;
+}
+
+async function recordsOf(cluster: ClusterClient, names?: readonly string[]): Promise<(TopicSummary & ExistingTopic)[]> {
   const rows = await allTopicPages(names ?? null, async (...request) => {
     const { header } = await cluster.requestAny('the list of topics', FrameType.DescribeTopics, request);
     return header as DescribeTopicsReplyHeader;
   });
-  const topics = rows.map(([name, topicId, partitions, settings, isConfigured, properties = {}]): TopicSummary => {
-    return { name, topicId, partitions, settings, isConfigured, properties };
+  return rows.map(([name, topicId, partitions, settings, isConfigured, properties = {}, isAltered]) => {
+    return { name, topicId, partitions, settings, isConfigured, properties, isAltered };
   });
-  return topics.sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
 /** @throws VarveError UNKNOWN_TOPIC */

@@ -3,6 +3,8 @@
  * connections that nodes have among themselves, so it needs no address and no credentials.
  */
 import { setMaxListeners } from 'node:events';
+import { copyOfData } from '../../concurrency/data-copy.js';
+import { requireSettings } from '../topic-differences.js';
 import { REPEATED_ON_NODE } from '../../concurrency/repeated-errors.js';
 import { backoffMs, CALL_BACKOFF } from '../../concurrency/backoff.js';
 import { type AbortOptions, unlessAborted } from '../../concurrency/abort.js';
@@ -177,11 +179,21 @@ export class Cluster {
   }
 
   /**
-   * Creates a topic unless it exists. An existing topic keeps its own settings. Every node may call it at its start: it waits up to
-   * `timeoutMs` for enough nodes to join.
-   * @throws VarveError as `createTopic`, but never TOPIC_EXISTS; UNKNOWN_TOPIC if it was deleted at once
+   * Creates a topic unless it exists. Every node may call it at its start: it waits up to `timeoutMs` for enough nodes to join. An existing
+   * topic keeps its partitions, replicas and properties. So it does its settings, if it was altered or is configured on the nodes.
+   * @throws VarveError as `createTopic`, but never TOPIC_EXISTS; INVALID_ARGUMENT if any other existing topic lacks a given setting;
+   *   UNKNOWN_TOPIC if it was deleted at once
    */
-  async ensureTopic(name: string, topic: CreateTopicOptions = {}, options: RetryOptions = {}): Promise<TopicView> {
+  async ensureTopic(name: string, given: CreateTopicOptions = {}, options: RetryOptions = {}): Promise<TopicView> {
+    const topic = copyOfData(given);
+    const found = await this.createIfMissing(name, topic, options);
+    const record = this.#plane.controller.state.topicOf(found.topicId);
+    if (record !== undefined) requireSettings(record, topic);
+    return found;
+  }
+
+  /** Like `ensureTopic`, but an existing topic may have any settings. @internal */
+  async createIfMissing(name: string, topic: CreateTopicOptions, options: RetryOptions): Promise<TopicView> {
     if (!this.#view.isCurrent) await this.sync(options);
     if (this.#view.topic(name) === undefined) {
       const when = ({ code }: VarveError): boolean => code === 'NOT_ENOUGH_NODES';

@@ -17,7 +17,7 @@ export async function ensureInternalTopic(
   options: RetryOptions = {},
 ): Promise<TopicView> {
   await cluster.sync(options);
-  const found = await cluster.ensureTopic(name, { targetReplicas: TARGET_REPLICAS, ...topic }, options);
+  const found = await cluster.createIfMissing(name, { targetReplicas: TARGET_REPLICAS, ...topic }, options);
   if (found.settings.machine === topic.machine) return found;
   throw new VarveError('INVALID_CONFIG', `an ordinary topic has the reserved name "${name}": delete it`);
 }

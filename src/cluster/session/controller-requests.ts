@@ -86,8 +86,8 @@ async function describeTopics(host: ControllerRequestHost, header: Buffer): Prom
       found,
       from,
       ({ name }) => [name, 0],
-      ({ name, topicId, partitions, settings, isConfigured, properties = {} }) => {
-        return [name, topicId, partitions.length, settings, isConfigured, properties];
+      ({ name, topicId, partitions, settings, isConfigured, properties = {}, isAltered }) => {
+        return [name, topicId, partitions.length, settings, isConfigured, properties, isAltered];
       },
     );
   });
