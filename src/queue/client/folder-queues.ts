@@ -1,9 +1,9 @@
 /** Queues in a folder: `openQueues({ directory })`. They run on a private node with one shard, which opens no port. */
-import { Closing } from '../../concurrency/closing.js';
+import { Closing, within } from '../../concurrency/closing.js';
 import { systemRuntime } from '../../cluster/node/node-runtime.js';
 import { callSafely, warnOfCallbackErrors } from '../../diagnostics/callback-errors.js';
 import { checkFields, FUNCTION, STRING } from '../../errors/arguments.js';
-import { Node, type NodeEvent, VarveError } from '../../main.js';
+import { type MachineHandle, Node, type NodeEvent, VarveError } from '../../main.js';
 import type { FolderQueueOptions, Queues } from '../contract/worker-types.js';
 import { TOPOLOGY_TOPIC } from '../disk-alarm.js';
 import type { Engine } from '../engine.js';
@@ -16,6 +16,7 @@ const CLUSTER_ID = 'queue-folder';
 /** A node needs an address, although nothing can reach this one. */
 const NO_ADDRESS = { host: '127.0.0.1', port: 1 };
 const CONTROLLER_PARTITION = '__controller-0';
+const END_SESSIONS_MS = 5000;
 
 export async function openFolder(options: FolderQueueOptions): Promise<Queues> {
   checkFields('the options of queues in a folder', options, { directory: STRING, onEvent: FUNCTION }, 'directory');
@@ -72,8 +73,19 @@ export async function openFolder(options: FolderQueueOptions): Promise<Queues> {
 /** Opens the engine, and waits until the shard has applied its log, so that corruption there fails the opening. */
 async function openReplayed(node: Node): Promise<Engine> {
   const engine = await openEngine(node, { shards: 1 });
-  await node.machine<ShardMachine>(SHARD_TOPIC, 0).ask(['stats', []]);
+  const shard = node.machine<ShardMachine>(SHARD_TOPIC, 0);
+  await shard.ask(['stats', []]);
+  await within(node.environment, END_SESSIONS_MS, endEarlierSessions(shard));
   return engine;
+}
+
+/**
+ * Returns the jobs of a killed process to their queues. This process has the folder's lock, so no earlier one is alive. If the disk is too
+ * full for that, those sessions expire.
+ */
+function endEarlierSessions({ local, route }: MachineHandle<ShardMachine>): Promise<unknown> {
+  const earlier = [...(local?.sessions.rows ?? [])].filter(({ incarnation }) => incarnation !== route.self.incarnation);
+  return Promise.allSettled(earlier.map(({ id, nonce }) => local!.endSession([id, nonce])));
 }
 
 /** After these, the next opening replays nothing, and no finished job's bytes matter. If one fails, as on a full disk, the log is replayed. */
