@@ -191,7 +191,11 @@ test("the release's workers keep running through a rolling upgrade, beside a cli
   const client = await openQueues({ brokers });
   onTestFinished(() => client.close());
   await client.work('jobs', handlerOn('client'), { onError() {} });
-  await exercise([...IDS, 'client']);
+  const oldClient = await loadPackage(release, 'varve/queue').openQueues({ brokers });
+  onTestFinished(() => oldClient.close());
+  await oldClient.work('jobs', handlerOn('old client'), { onError() {} });
+  await exercise([...IDS, 'client', 'old client']);
+  await expect(client.removeJob('jobs', 'a')).rejects.toMatchObject({ code: 'UNSUPPORTED_VERSION' });
   for (const id of IDS) {
     await restart(id, ROOT);
     for (const leader of IDS) {
@@ -203,5 +207,14 @@ test("the release's workers keep running through a rolling upgrade, beside a cli
     () => nodes.slice(1).every(({ node }) => node.cluster.view.featureLevel === FEATURE_LEVEL),
     60_000,
   );
-  await exercise([...IDS, 'client']);
+  await exercise([...IDS, 'client', 'old client']);
+
+  // The workers that began below the new level have its rules now.
+  const { queues } = nodes[1];
+  const { local } = nodes[1].node.machine(SHARD_TOPIC, 0);
+  const consumers = () => local.machine.state.queues.get(nodes[1].queue.id).consumers;
+  await vi.waitUntil(() => consumers().length === 5 && consumers().every(({ isWorker }) => isWorker), 60_000);
+  await oldClient.publish('jobs', { body: 'from the old client', id: 'a', delayMs: 600_000 });
+  await client.publish('jobs', { body: 'from the new client', id: 'b', delayMs: 600_000 });
+  expect([await queues.removeJob('jobs', 'a'), await queues.removeJob('jobs', 'b')]).toEqual([false, true]);
 });

@@ -1,51 +1,31 @@
 /** One program gives the same results in a folder, from a client and on a node. */
 import { Server } from 'node:net';
-import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { openQueues, queueMachines } from '../../src/queue/main.js';
-import { eventually, startCluster } from '../cluster/harness.js';
+import { describe, expect, test, vi } from 'vitest';
+import { openQueues } from '../../src/queue/main.js';
+import { eventually } from '../cluster/harness.js';
 import { temporaryDirectory } from '../temporary-directory.js';
+import { FORMS, openForm } from './forms.js';
 
-const FORMS = {
-  folder: (onEvent) => openQueues({ directory: temporaryDirectory(), onEvent }),
-  async client(onEvent) {
-    const cluster = await startCluster(1, { machines: queueMachines() });
-    await openQueues(cluster.node(1), { shards: 2 });
-    return openQueues({ brokers: [`127.0.0.1:${cluster.peers[0].port}`], onEvent });
-  },
-  async node(onEvent) {
-    const cluster = await startCluster(1, { machines: queueMachines(), onEvent });
-    return openQueues(cluster.node(1), { shards: 2 });
-  },
-};
-
-describe.each(Object.keys(FORMS))('%s', (form) => {
-  async function open() {
-    const events = [];
-    const queues = await FORMS[form]((event) => events.push(event));
-    onTestFinished(() => queues.close());
-    const logged = (name: string) => events.filter(({ event }) => event === name).map(({ details }) => details);
-    return { queues, logged };
-  }
-
+describe.each(FORMS)('%s', (form) => {
   test('jobs are retried, dead-lettered, listed and retried again, and each failure names its job', async () => {
-    const { queues, logged } = await open();
+    const { queues, logged } = await openForm(form);
     await queues.declare('mail', { maxDeliveries: 2, backoffMs: [0], deadLetter: { queue: 'failed' } });
-    await queues.declare('lossy', { maxDeliveries: 1 });
+    await queues.declare('plain', { maxDeliveries: 1 });
     const sent: Buffer[] = [];
     let isDown = true;
     const send = ({ message }) => {
       if (isDown) throw new Error('no server');
       sent.push(message.body);
     };
-    const workers = [await queues.work('mail', send), await queues.work('lossy', send)];
+    const workers = [await queues.work('mail', send), await queues.work('plain', send)];
     await queues.publish('mail', { body: 'héllo', id: 'mail-7' });
     await eventually(async () => expect(await queues.stats('failed')).toMatchObject({ ready: 1 }));
-    await queues.publish('lossy', { body: Uint8Array.of(1), id: 'lost-1' });
+    await queues.publish('plain', { body: Uint8Array.of(1), id: 'plain-1' });
     await eventually(() => expect(logged('job-failed')).toHaveLength(3));
     expect(logged('job-failed').map(({ queue, id, outcome }) => `${queue} ${id} ${outcome}`)).toEqual([
       'mail mail-7 retried',
       'mail mail-7 dead-lettered',
-      'lossy lost-1 dropped',
+      'plain plain-1 dead-lettered',
     ]);
     expect(await queues.peek('failed', 10)).toMatchObject([
       { message: { id: 'mail-7', deadLetterQueue: 'mail', deadLetterDetail: expect.stringContaining('no server') } },
@@ -62,7 +42,7 @@ describe.each(Object.keys(FORMS))('%s', (form) => {
   });
 
   test('a duplicate is reported, delayed jobs are listed, and a handle means only its own queue', async () => {
-    const { queues } = await open();
+    const { queues } = await openForm(form);
     const { queue } = await queues.declare('mail', { deduplicationMs: 60_000 });
     const onDuplicate = vi.fn();
     for (const id of ['a', 'a', 'b'])
@@ -87,23 +67,24 @@ describe.each(Object.keys(FORMS))('%s', (form) => {
     await expect(queues.publish('mail', { body: { to: 'x' } })).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' });
   });
 
-  test('a declaration that differs warns once, and only a higher revision changes the queue', async () => {
-    const { queues, logged } = await open();
+  test('a declaration that differs is refused, a higher revision changes the queue, and a lower one warns once', async () => {
+    const { queues, logged } = await openForm(form);
     const [first, second] = [
       { maxDeliveries: 1 },
       { maxDeliveries: 3, backoffMs: [0], deadLetter: { queue: 'failed' } },
     ];
     await queues.declare('mail', { ...first, maxLength: 100 });
     await queues.publish('mail', { body: 'stored before the change' });
-    for (const settings of [{}, first, second, second]) await queues.declare('mail', settings);
-    expect(logged('queue-settings-differ')).toEqual([
-      { queue: 'mail', message: expect.stringMatching(/maxDeliveries 1, not 3.*\{ revision: 1 \}/) },
-    ]);
+    for (const settings of [{}, first]) await queues.declare('mail', settings);
+    await expect(queues.declare('mail', second)).rejects.toMatchObject({
+      code: 'INVALID_ARGUMENT',
+      message: expect.stringMatching(/maxDeliveries 1, not 3.*\{ revision: 1 \}/),
+    });
 
     // Old and new code start in turns.
     for (const settings of [{ ...second, revision: 1 }, first, { ...second, revision: 1 }, first])
       expect((await queues.declare('mail', settings)).queue.settings).toMatchObject({ ...second, maxLength: 100 });
-    expect(logged('queue-settings-differ')[1].message).toMatch(/maxDeliveries 3, not 1\. It has the newer revision 1/);
+    expect(logged('queue-settings-differ')).toEqual([{ queue: 'mail', message: expect.stringMatching(/maxDeliveries 3, not 1\. It has the newer revision 1/) }]);
     const fail = vi.fn(() => Promise.reject(new Error('no server')));
     await queues.work('mail', fail);
     await eventually(async () => expect(await queues.stats('failed')).toMatchObject({ ready: 1 }));

@@ -37,6 +37,11 @@ test('each call needs its right on its queue, and a refusal does not tell whethe
   const { engine, clientOf } = await start({ web: ['produce mail'], worker: ['consume mail'], owner: ['admin mail'] });
   await engine.declare('mail');
   await engine.declare('secret');
+  // Without the right admin, a revision resolves to the queue as it is.
+  const revise = async (queues, name, settings) => {
+    const { queue } = await queues.declare(name, settings);
+    if (queue.settings.revision !== settings.revision) throw new VarveError('NOT_AUTHORIZED', 'not revised');
+  };
   const calls = {
     declare: (queues, name) => queues.declare(name),
     stats: (queues, name) => queues.stats(name),
@@ -44,8 +49,10 @@ test('each call needs its right on its queue, and a refusal does not tell whethe
     peek: (queues, name) => queues.peek(name, 1),
     work: async (queues, name) => (await queues.work(name, () => {})).stop(),
     purge: (queues, name) => queues.purge(name),
-    revise: (queues, name) => queues.declare(name, { revision: 1 }),
-    forward: (queues, name) => queues.declare(name, { revision: 2, deadLetter: { queue: 'failed' } }),
+    findJob: (queues, name) => queues.findJob(name, 'a'),
+    removeJob: (queues, name) => queues.removeJob(name, 'a'),
+    revise: (queues, name) => revise(queues, name, { revision: 1 }),
+    forward: (queues, name) => revise(queues, name, { revision: 2, deadLetter: { queue: 'failed' } }),
     delete: (queues, name) => queues.delete(name),
   };
   async function allowed(user: string, queue: string): Promise<string[]> {
@@ -62,7 +69,7 @@ test('each call needs its right on its queue, and a refusal does not tell whethe
     return names;
   }
   expect(await allowed('web', 'mail')).toEqual(['declare', 'stats', 'publish']);
-  expect(await allowed('worker', 'mail')).toEqual(['declare', 'stats', 'peek', 'work', 'purge']);
+  expect(await allowed('worker', 'mail')).toEqual(['declare', 'stats', 'peek', 'work', 'purge', 'findJob', 'removeJob']);
   for (const queue of ['secret', 'missing']) expect(await allowed('owner', queue)).toEqual([]);
   expect(await allowed('owner', 'mail')).toEqual(['declare', 'stats', 'revise', 'delete']);
 });
@@ -228,4 +235,36 @@ test("a revision whose client cannot be stored does not give a queue the cluster
   await (await engine.get(queue)).delivery.reject();
   await eventually(async () => expect(await engine.stats('jobs/refused')).toMatchObject({ ready: 1 }));
   expect(await engine.stats('payments')).toMatchObject({ ready: 0 });
+});
+
+test('a worker without the right admin starts with a new revision, and is warned', async () => {
+  const { engine, port } = await start({ worker: ['consume mail'] });
+  await engine.declare('mail', { maxDeliveries: 5 });
+  const onEvent = vi.fn();
+  const queues = await openQueues({ brokers: [`127.0.0.1:${port}`], tls: authority.client('worker'), onEvent });
+  onTestFinished(() => queues.close());
+  const { queue } = await queues.declare('mail', { revision: 1, maxDeliveries: 8 });
+  expect(queue.settings).toEqual({ maxDeliveries: 5 });
+  expect(onEvent.mock.calls).toMatchObject([[{ details: { message: expect.stringMatching(/5, not 8.*admin/) } }]]);
+});
+
+test("the rights on a job queue cover its failed jobs' queue, unless somebody else has created that", async () => {
+  const rightsOn = (name: string) => ['admin', 'produce', 'consume'].map((operation) => `${operation} ${name}`);
+  const { engine, clientOf } = await start({ app: [...rightsOn('mail'), ...rightsOn('taken')], stranger: ['consume x'] });
+  await engine.declare('taken/failed');
+  const [queues, stranger] = [await clientOf('app'), await clientOf('stranger')];
+  const denied = { code: 'NOT_AUTHORIZED' };
+  for (const name of ['mail', 'taken']) await queues.declare(name);
+  expect(await queues.stats('mail/failed')).toMatchObject({ ready: 0 });
+  await expect(queues.declare('mail/failed')).rejects.toMatchObject(denied);
+  for (const name of ['mail', 'taken']) {
+    const worker = await queues.work(name, (job) => job.reject('no'));
+    await queues.publish(name, { body: name });
+    await eventually(async () => expect(await engine.stats(name === 'mail' ? 'mail/failed' : 'taken/refused')).toMatchObject({ ready: 1 }));
+    await worker.stop();
+  }
+  expect(await engine.stats('taken/failed')).toMatchObject({ ready: 0 });
+  await expect(queues.peek('taken/failed', 1)).rejects.toMatchObject(denied);
+  await expect(stranger.peek('mail/failed', 1)).rejects.toMatchObject(denied);
+  expect(await queues.redrive('mail/failed')).toBe(1);
 });

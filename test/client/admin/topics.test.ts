@@ -19,7 +19,7 @@ test('a producer that started before its topic was created can write to it', asy
   expect(await admin.listTopics()).toMatchObject([{ name: 'orders', partitions: 2, settings: { flush: 'async' } }]);
 });
 
-test('ensureTopic creates a topic once, whoever calls it, and an existing topic keeps its settings', async () => {
+test('ensureTopic creates a topic once, whoever calls it, and refuses a setting that is not in force', async () => {
   const cluster = await simulateCluster(1);
   const [admin, other] = [cluster.admin(), cluster.admin()];
   const [first, second] = await Promise.all(
@@ -27,7 +27,13 @@ test('ensureTopic creates a topic once, whoever calls it, and an existing topic 
   );
   expect(first).toMatchObject({ name: 'orders', partitions: 2 });
   expect(second).toEqual(first);
-  expect(await admin.ensureTopic('orders', { partitions: 5, flush: 'none' })).toEqual(first);
+  expect(await admin.ensureTopic('orders', { partitions: 5, replicas: 9, flush: 'sync' })).toEqual(first);
+  await expect(admin.ensureTopic('orders', { flush: 'none' })).rejects.toMatchObject({
+    code: 'INVALID_ARGUMENT',
+    message: expect.stringMatching(/flush "sync", not "none".*alterTopic/),
+  });
+  await admin.alterTopic('orders', { retentionMs: 60_000 });
+  expect(await admin.ensureTopic('orders', { flush: 'none' })).toMatchObject({ settings: { retentionMs: 60_000 } });
   await expect(admin.ensureTopic('x', { replicas: 2 })).rejects.toMatchObject({ code: 'NOT_ENOUGH_NODES' });
   await expect(admin.ensureTopic('x', { segmentBytes: 1 })).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' });
 });

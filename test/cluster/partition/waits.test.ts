@@ -8,7 +8,8 @@ const simulate = (scenario) => SimulatedCluster.run(1, scenario, { ...NO_QUEUES,
 test('concurrent ensureTopic calls return the same topic, and later calls do not change its settings', () =>
   simulate(async ({ nodes }) => {
     const topics = await Promise.all(nodes.map(({ node }) => node.cluster.ensureTopic('notes', { partitions: 2 })));
-    topics.push(await nodes[0].node.cluster.ensureTopic('notes', { partitions: 5 }));
+    topics.push(await nodes[0].node.cluster.ensureTopic('notes', { partitions: 5, flush: 'sync', offsets: 'dense' }));
+    await expect(nodes[1].node.cluster.ensureTopic('notes', { retentionMs: 1000 })).rejects.toThrow('retentionMs -1, not 1000');
     expect(topics.map(({ topicId, partitions }) => [topicId, partitions.length])).toEqual(
       Array(4).fill([topics[0].topicId, 2]),
     );
