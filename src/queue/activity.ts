@@ -1,7 +1,7 @@
 /** Reports queue activity for operators: this node's consumers, and statistics of the queues whose shards it leads. */
 import { type ActivitySource, type ConsumerActivity, type Environment, Pacer, type QueueActivity } from '../main.js';
 import { LocalConsumer } from './consumer.js';
-import type { Hold } from './shard/queue-state.js';
+import type { Hold } from './shard/holders.js';
 import type { HolderRow } from './shard/shard-machine.js';
 import type { Shard, Shards } from './shards.js';
 import type { DateOf, WallTime } from '../conventions/log-time.js';

@@ -17,7 +17,7 @@ import { type Revision, revisionOf } from '../contract/revisions.js';
 import type { Lifetime } from '../contract/waiting.js';
 import type { Engine } from '../engine.js';
 import { piecesOf } from '../shard/message-ref.js';
-import type { Hold } from '../shard/queue-state.js';
+import type { Hold } from '../shard/holders.js';
 import { CHUNK_BYTES, type Outcome, type Settlement, type ShardErrorCode } from '../shard/shard-commands.js';
 import type { WorkerCommand, WorkerSession } from '../shard/worker-sessions.js';
 import { leadingMachine, type ShardReader } from '../shard-reader.js';

@@ -8,18 +8,19 @@ import { failedQueueOf, mayHoldJobs, withJobDefaults } from '../contract/job-que
 import { type Revision, revisionOf } from '../contract/revisions.js';
 import { invariant } from '../../main.js';
 import { type BlockMemory, messagesOf } from './block-memory.js';
-import { GroupScan } from './group-scan.js';
 import type { HeapItem } from './heap.js';
+import { type Consumer, Hold, type Holder, isSame } from './holders.js';
 import { JobIds } from './job-ids.js';
 import { type BlockSnapshot, firstNot, MessageList } from './message-list.js';
 import { attachDetail, HAS_TIMED_OUT, MessageRef, type Piece } from './message-ref.js';
 import { Producers, type ProducersHost } from './producers.js';
+import { QueueGroups } from './queue-groups.js';
 import { firstMatch, forget, remember, type Selection } from './selection.js';
 import { CREDIT_BYTES, type JobRefusal, type Outcome, type Place } from './shard-commands.js';
 import { heapBytes, textBytes } from '../contract/heap-bytes.js';
 import { SequenceMap } from '../contract/sequence-map.js';
-import type { DeadLetterReason, Queue, QueueAdjustment, QueueSettings, RemoteClient } from '../contract/types.js';
-import { type LogTime, logTime } from '../../conventions/log-time.js';
+import type { DeadLetterReason, Queue, QueueAdjustment, QueueSettings } from '../contract/types.js';
+import { logTime } from '../../conventions/log-time.js';
 import { follows } from './shard-rules.js';
 import type { StoredStats } from './stored-stats.js';
 
@@ -35,10 +36,8 @@ const FORGET_IDS_MS = 1000;
 const QUOTA_RETRY_MS = 1000;
 /** How long an auto-delete queue waits for a remote client to reconnect, after its last consumer ended with that client's connection. */
 const RECONNECT_MS = 10_000;
-/** How many sticky groups a queue remembers. */
-const REMEMBERED = 1024;
 /** Estimated memory sizes. `entry` is one entry of a map with numeric keys, and `id` excludes the id's text. */
-const BYTES = { queue: 2400, lane: 600, consumer: 250, hold: 336, entry: 80, group: 140, id: 70, candidate: 100 };
+const BYTES = { queue: 2400, lane: 600, consumer: 250, hold: 336, entry: 80, id: 70, candidate: 100 };
 
 /** A stored message that is being added to queues. */
 export interface Publication
@@ -50,64 +49,6 @@ export interface Publication
   readonly producer: string;
   readonly sequence: number;
   readonly isProducerUnique?: boolean | undefined;
-}
-
-/** The holder of a delivery: a consumer, or a single `get` call. */
-export interface Holder {
-  readonly session: number;
-  readonly id: number;
-  /** The remote client that the messages go to; undefined if they are handled in the node's own process. */
-  client?: RemoteClient | undefined;
-}
-
-export interface Consumer extends Holder {
-  readonly queue: number;
-  readonly priority: number;
-  readonly isExclusive: boolean;
-  readonly isSingle: boolean;
-  /** Set if the consumer has a filter. */
-  readonly selection: Selection | undefined;
-  prefetch: number;
-  limit: number;
-  spent: number;
-  held: number;
-  /** True between the `yield` and `resume` commands, while the consumer gets no messages. */
-  hasYielded?: boolean;
-  /** True while the client of a worker session is not fetching its deliveries. */
-  isAway?: boolean;
-  /** The sessions whose end the consumer waits for. It gets no messages meanwhile. */
-  awaited?: readonly number[];
-  /** A job queue's worker, which gets no job of a group while another one is held, even by itself. */
-  isWorker?: true;
-}
-
-/** An unsettled delivery. Like `MessageRef`, it is a class so that V8 does not allocate it in the old generation. */
-export class Hold implements Holder {
-  readonly session: number;
-  readonly id: number;
-  client: RemoteClient | undefined;
-  readonly number: number;
-  readonly queue: QueueState;
-  readonly message: MessageRef;
-  readonly deliveredAt: LogTime;
-  readonly spent: number;
-  /** Whether a prepared transaction has pinned this delivery, in which case only that transaction may settle it. */
-  isPinned = false;
-  /** If true, a single active consumer does not wait for this delivery to be settled. */
-  isHandedOver = false;
-  /** The delivery does not time out before this time; 0 unless its holder has extended it. */
-  extendedTo = 0;
-
-  constructor(holder: Holder, number: number, queue: QueueState, message: MessageRef, at: number, spent: number) {
-    this.session = holder.session;
-    this.id = holder.id;
-    this.client = holder.client;
-    this.number = number;
-    this.queue = queue;
-    this.message = message;
-    this.deliveredAt = logTime(at);
-    this.spent = spent;
-  }
 }
 
 export interface QueueHost extends ProducersHost {
@@ -178,19 +119,12 @@ export class QueueState implements HeapItem {
   /** Maps each message id to the end of its deduplication window, soonest first. */
   readonly ids = new Map<string, number>();
   readonly jobIds = new JobIds();
-  /** How many messages of each group are in backoff. Such a group is not delivered. */
-  readonly inBackoff = new Map<number, number>();
+  readonly groups = new QueueGroups();
   readonly producers: Producers;
-  /** With `stickyGroups`: the last consumer of each group, least recent first. */
-  readonly sticky = new Map<number, Holder>();
   /** The scan states of the consumers that have a filter. */
   readonly selections = new Set<Selection>();
   /** In a queue with `tickets`: the due time of each delayed message, by `seq`. */
   readonly #dues = new Map<number, number>();
-  /** The holder of each group's messages, and their count. */
-  readonly #owners = new Map<number, { readonly holder: Holder; count: number }>();
-  /** For the lanes from which a worker has had to skip messages. */
-  readonly #scans = new Map<MessageList, GroupScan>();
   #settings: QueueSettings;
   /** Whether a job queue rejects at its limits only by default, so that its publishers do not expect `false`. */
   #throwsIfFull = false;
@@ -219,9 +153,7 @@ export class QueueState implements HeapItem {
     let bytes =
       BYTES.queue + this.#settingsBytes + this.#idBytes + this.jobIds.memoryBytes + this.producers.memoryBytes;
     bytes += this.lanes.length * BYTES.lane + this.consumers.length * BYTES.consumer + this.holds.size * BYTES.hold;
-    bytes +=
-      (this.#dues.size + this.inBackoff.size) * BYTES.entry + (this.sticky.size + this.#owners.size) * BYTES.group;
-    if (this.#scans.size > 0) for (const scan of this.#scans.values()) bytes += scan.memoryBytes;
+    bytes += this.#dues.size * BYTES.entry + this.groups.memoryBytes;
     if (this.selections.size === 0) return bytes;
     for (const selection of this.selections) {
       for (const { candidates } of selection) bytes += candidates.length * BYTES.candidate;
@@ -379,7 +311,7 @@ export class QueueState implements HeapItem {
     if (this.counters.deleteAt !== undefined) this.counters.deleteAt = undefined;
     if (consumer.selection !== undefined) this.selections.add(consumer.selection);
     // Forget the sticky groups, since their consumers may now be on standby.
-    if (consumer.isSingle) this.sticky.clear();
+    if (consumer.isSingle) this.groups.sticky.clear();
   }
 
   removeConsumer(consumer: Consumer, now: number): void {
@@ -388,7 +320,7 @@ export class QueueState implements HeapItem {
     this.consumers.splice(at, 1);
     this.counters.usedAt = now;
     if (consumer.selection !== undefined) this.selections.delete(consumer.selection);
-    for (const [group, holder] of this.sticky) if (isSame(holder, consumer)) this.sticky.delete(group);
+    this.groups.unstick(consumer);
   }
 
   /** Delays the deletion of an auto-delete queue that has no consumer left. A new consumer cancels it. */
@@ -497,11 +429,7 @@ export class QueueState implements HeapItem {
     if (hold.isHandedOver) this.#handedOverCount++;
     const jobId = this.jobIds.of(hold.message);
     if (jobId !== undefined) jobId.isRunning = true;
-    const { group } = hold.message;
-    if (group === 0) return;
-    const owner = this.#owners.get(group);
-    if (owner === undefined) this.#owners.set(group, { holder: { session: hold.session, id: hold.id }, count: 1 });
-    else owner.count++;
+    this.groups.addHold(hold.message.group, hold);
   }
 
   /** Extends a delivery's deadline. It never moves the deadline earlier, which `#timeOut` relies on. */
@@ -539,9 +467,8 @@ export class QueueState implements HeapItem {
     this.waiting = new MessageList({ memory: this.#host.blocks });
     this.lanes.length = 0;
     this.delayed = new MessageList({ memory: this.#host.blocks });
-    this.inBackoff.clear();
+    this.groups.purge();
     this.#dues.clear();
-    this.#scans.clear();
     this.jobIds.deleteWaiting();
     for (const selection of this.selections) selection.length = 0;
     return count;
@@ -628,9 +555,7 @@ export class QueueState implements HeapItem {
     invariant(consumer === undefined || consumer.held >= 0, 'a consumer settles only what it was given');
     const jobId = this.jobIds.of(message);
     if (jobId !== undefined) jobId.isRunning = false;
-    if (message.group === 0 || --this.#owners.get(message.group)!.count > 0) return;
-    this.#owners.delete(message.group);
-    this.#onFreed(message.group);
+    this.groups.removeHold(message.group);
   }
 
   #acknowledge(message: MessageRef): void {
@@ -728,15 +653,13 @@ export class QueueState implements HeapItem {
         this.#retryAt = now - (now % QUOTA_RETRY_MS) + QUOTA_RETRY_MS;
         continue;
       }
-      const message = consumer.isWorker ? this.#takeJob() : this.#take(consumer, consumer.selection);
+      const message = consumer.isWorker ? this.groups.takeJob(this.lanes) : this.#take(consumer, consumer.selection);
       if (consumer.isWorker) hasJob = message !== undefined;
       if (message === undefined) continue;
       consumer.held++;
       consumer.spent += creditsOf(message);
       this.#deliver(consumer, consumer.spent, message, now);
-      if (this.#settings.stickyGroups && message.group !== 0) {
-        setLast(this.sticky, message.group, { session: consumer.session, id: consumer.id });
-      }
+      if (this.#settings.stickyGroups) this.groups.stick(message.group, consumer);
       // Round robin: the consumer moves behind the others of its priority.
       for (; !isSingle && consumers[at + 1]?.priority === priority; at++) consumers[at] = consumers[at + 1]!;
       consumers[at] = consumer;
@@ -746,15 +669,15 @@ export class QueueState implements HeapItem {
   }
 
   #take(holder: Holder, selection?: Selection): MessageRef | undefined {
-    const isAnyBusy = this.#owners.size > 0 || this.inBackoff.size > 0 || this.sticky.size > 0;
+    const { isAnyBusy } = this.groups;
     for (let i = this.lanes.length - 1; i >= 0; i--) {
       const lane = this.lanes[i]!;
       if (selection !== undefined) {
-        const seq = firstMatch(selection, lane.priority, (group) => this.#mayHave(holder, group));
+        const seq = firstMatch(selection, lane.priority, (group) => this.groups.mayHave(holder, group));
         if (seq !== undefined) return lane.remove(0, seq);
       } else {
         const message = isAnyBusy
-          ? lane.take(({ group }) => this.#mayHave(holder, group), GROUP_LOOKAHEAD)
+          ? lane.take(({ group }) => this.groups.mayHave(holder, group), GROUP_LOOKAHEAD)
           : lane.shift();
         if (message !== undefined) return message;
       }
@@ -762,33 +685,10 @@ export class QueueState implements HeapItem {
     return undefined;
   }
 
-  /** Takes the first message whose group has no delivery and no backoff. */
-  #takeJob(): MessageRef | undefined {
-    const isAnyBusy = this.#owners.size > 0 || this.inBackoff.size > 0;
-    for (let i = this.lanes.length - 1; i >= 0; i--) {
-      const lane = this.lanes[i]!;
-      if (isAnyBusy && !this.#scans.has(lane))
-        this.#scans.set(lane, new GroupScan(lane, (group) => this.#owners.has(group) || this.inBackoff.has(group)));
-      const scan = this.#scans.size === 0 ? undefined : this.#scans.get(lane);
-      const message = scan === undefined ? lane.shift() : scan.take();
-      if (message !== undefined) return message;
-    }
-    return undefined;
-  }
-
-  #onFreed(group: number): void {
-    for (const scan of this.#scans.values()) scan.onFreed(group);
-  }
-
   #takeAt(holder: Holder, [priority, seq]: Place): MessageRef | undefined {
     const lane = this.lanes.find((each) => each.priority === priority);
     const message = lane?.find(0, seq);
-    return message !== undefined && this.#mayHave(holder, message.group) ? lane!.remove(0, seq) : undefined;
-  }
-
-  #mayHave(holder: Holder, group: number): boolean {
-    const owner = this.#owners.get(group)?.holder ?? this.sticky.get(group);
-    return !this.inBackoff.has(group) && (owner === undefined || isSame(owner, holder));
+    return message !== undefined && this.groups.mayHave(holder, message.group) ? lane!.remove(0, seq) : undefined;
   }
 
   #deliver(holder: Holder, spent: number, message: MessageRef, now: number): number {
@@ -821,7 +721,7 @@ export class QueueState implements HeapItem {
       this.#returnToLane(message);
     } else {
       message.due = Math.min(now + delayMs, expiresAt);
-      this.#countBackoff(message.group, 1);
+      this.groups.countBackoff(message.group, 1);
       this.#delay(message);
     }
   }
@@ -829,7 +729,7 @@ export class QueueState implements HeapItem {
   #returnToLane(message: MessageRef): void {
     const lane = this.lane(message.priority);
     lane.add(message);
-    this.#scans.get(lane)?.onReturned(message);
+    this.groups.onReturned(lane, message);
     for (const selection of this.selections) remember(selection, message, false);
   }
 
@@ -852,16 +752,7 @@ export class QueueState implements HeapItem {
     message.due = 0;
     const jobId = this.jobIds.of(message);
     if (jobId !== undefined) jobId.due = 0;
-    if (wasDelivered(message)) this.#countBackoff(message.group, -1);
-  }
-
-  #countBackoff(group: number, change: 1 | -1): void {
-    if (group === 0) return;
-    const count = (this.inBackoff.get(group) ?? 0) + change;
-    invariant(count >= 0, 'a group leaves its backoff as often as it enters it');
-    if (count === 0) this.inBackoff.delete(group);
-    else this.inBackoff.set(group, count);
-    if (count === 0) this.#onFreed(group);
+    if (wasDelivered(message)) this.groups.countBackoff(message.group, -1);
   }
 
   #expire(now: number, limit: number): void {
@@ -924,15 +815,4 @@ function wasDelivered({ failures, interruptions }: MessageRef): boolean {
 
 function creditsOf({ size }: MessageRef): number {
   return 1 + Math.floor(size / CREDIT_BYTES);
-}
-
-function isSame(a: Holder, b: Holder): boolean {
-  return a.session === b.session && a.id === b.id;
-}
-
-/** Makes `key` the most recent entry, and forgets the least recent one beyond the limit. */
-function setLast<Key, Value>(map: Map<Key, Value>, key: Key, value: Value): void {
-  map.delete(key);
-  map.set(key, value);
-  if (map.size > REMEMBERED) map.delete(map.keys().next().value!);
 }

@@ -7,14 +7,8 @@ import type { WorkerSession } from './worker-sessions.js';
 import type { StoredJobId } from './job-ids.js';
 import { type BlockSnapshot, MessageList } from './message-list.js';
 import { packRefs, unpackRefs } from './message-ref.js';
-import {
-  type Consumer,
-  Hold,
-  type Holder,
-  type Publication,
-  type QueueCounters,
-  type QueueState,
-} from './queue-state.js';
+import { type Consumer, Hold, type Holder } from './holders.js';
+import type { Publication, QueueCounters, QueueState } from './queue-state.js';
 import type { Source } from './letter-outbox.js';
 import type { LastRun } from './producers.js';
 import type { HoldQuota, Notice, Round } from './shard-commands.js';
@@ -106,9 +100,8 @@ export function* snapshotOf(state: ShardState): Iterable<StatePart> {
     waiting,
     ids,
     jobIds,
-    inBackoff,
+    groups: { inBackoff, sticky },
     producers,
-    sticky,
   } of state.queues.values()) {
     yield ['queue', [{ queue, counters, due }]];
     if (revision !== undefined) yield ['revision', [revision]];
@@ -188,11 +181,11 @@ export function restorerOf(state: ShardState): (part: StatePart) => void {
     delayed: (block) => current.restoreDelayed(block),
     id: ([id, until]) => current.addId(id, until),
     jobId: (stored) => current.jobIds.add(stored),
-    resting: ([group, count]) => current.inBackoff.set(group, count),
+    resting: ([group, count]) => current.groups.inBackoff.set(group, count),
     producer: ([producer, last]) => current.producers.restore(producer, last),
     archive: (rows) => state.archive.restore(rows),
     waiting: (block) => current.waiting.restore(block),
-    sticky: ([group, consumer]) => current.sticky.set(group, consumer),
+    sticky: ([group, consumer]) => current.groups.sticky.set(group, consumer),
     hold([number, queueId, session, id, deliveredAt, spent, isPinned, packed, storedClient, isHandedOver = false]) {
       const queue = state.queues.get(queueId)!;
       const message = unpackRefs(packed.toString('latin1'))[0]!;

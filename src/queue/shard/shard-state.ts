@@ -15,15 +15,8 @@ import { Heap } from './heap.js';
 import { LetterOutbox, reasonOf } from './letter-outbox.js';
 import { MessageList } from './message-list.js';
 import { type MessageRef, NO_CHUNKS, relocate } from './message-ref.js';
-import {
-  type Consumer,
-  type Hold,
-  type Holder,
-  type Publication,
-  type QueueCounters,
-  type QueueHost,
-  QueueState,
-} from './queue-state.js';
+import type { Consumer, Hold, Holder } from './holders.js';
+import { type Publication, type QueueCounters, type QueueHost, QueueState } from './queue-state.js';
 import { select } from './selection.js';
 import { SequenceArchive } from './sequence-archive.js';
 import { SessionHolds } from './session-holds.js';
