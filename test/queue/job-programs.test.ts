@@ -105,7 +105,10 @@ async function runProgram(seed: number, form) {
     },
     async end() {
       if (model.running.length === 0) return;
-      const [modelled, outcome] = [random.pick(model.running), random.pick(['return', 'return', 'throw', 'throw', 'reject', 'requeue'])];
+      const [modelled, outcome] = [
+        random.pick(model.running),
+        random.pick(['return', 'return', 'throw', 'throw', 'reject', 'requeue']),
+      ];
       const { job, resolve, reject } = started.get(modelled.message.body);
       started.delete(modelled.message.body);
       if (outcome === 'throw') reject(new Error('failed'));
@@ -195,7 +198,11 @@ test.each(['client', 'node'].flatMap((form) => SEEDS.map((seed) => [form, seed])
           kill: () => client.kill(),
           killNode: (random: Prng) => restart(1 + random.below(3)),
         },
-        node: { open: () => cluster.engine(1), kill: () => restart(1), killNode: (random: Prng) => restart(2 + random.below(2)) },
+        node: {
+          open: () => cluster.engine(1),
+          kill: () => restart(1),
+          killNode: (random: Prng) => restart(2 + random.below(2)),
+        },
       };
       await runProgram(seed, { ...forms[form], sleep: (waits: number) => cluster.sleep(10 * waits) });
     },

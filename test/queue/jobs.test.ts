@@ -45,7 +45,9 @@ describe.each(FORMS)('%s', (form) => {
     const { queues } = await openForm(form);
     const fill = async (name: string, overflow?: string) => {
       await queues.declare(name, { maxLength: 2, overflow });
-      const results = await Promise.all([...'abc'].map((body) => queues.publish(name, { body }).catch(({ code }) => code)));
+      const results = await Promise.all(
+        [...'abc'].map((body) => queues.publish(name, { body }).catch(({ code }) => code)),
+      );
       return [results.at(-1), bodiesOf(await queues.peek(name, 9)).join('')];
     };
     expect(await fill('default')).toEqual(['QUEUE_FULL', 'ab']);
@@ -57,7 +59,10 @@ describe.each(FORMS)('%s', (form) => {
     const { queues } = await openForm(form);
     await queues.declare('mail');
     const onDuplicate = vi.fn();
-    for (const job of [{ body: 'a', id: 'now' }, { body: 'b', id: 'later', delayMs: 600_000 }]) {
+    for (const job of [
+      { body: 'a', id: 'now' },
+      { body: 'b', id: 'later', delayMs: 600_000 },
+    ]) {
       expect([await queues.publish('mail', job), await queues.publish('mail', job)]).toEqual([true, true]);
       const other = { ...job, body: 'other' };
       await expect(queues.publish('mail', other)).rejects.toMatchObject(refused('DUPLICATE_ID', /"mail".*removeJob/));
@@ -86,7 +91,9 @@ describe.each(FORMS)('%s', (form) => {
       const before = [await queues.findJob('nightly', 'report'), await queues.removeJob('nightly', 'report')];
       seen.push([...before, await queues.publish('nightly', { body: '2', id: 'report', delayMs: 600_000 })]);
     });
-    await eventually(async () => expect(await queues.stats('nightly')).toMatchObject({ delayed: 1, unacknowledged: 0 }));
+    await eventually(async () =>
+      expect(await queues.stats('nightly')).toMatchObject({ delayed: 1, unacknowledged: 0 }),
+    );
     expect(seen).toEqual([[undefined, false, true]]);
     expect(bodiesOf([await queues.findJob('nightly', 'report')])).toEqual(['2']);
   });

@@ -84,7 +84,9 @@ describe.each(FORMS)('%s', (form) => {
     // Old and new code start in turns.
     for (const settings of [{ ...second, revision: 1 }, first, { ...second, revision: 1 }, first])
       expect((await queues.declare('mail', settings)).queue.settings).toMatchObject({ ...second, maxLength: 100 });
-    expect(logged('queue-settings-differ')).toEqual([{ queue: 'mail', message: expect.stringMatching(/maxDeliveries 3, not 1\. It has the newer revision 1/) }]);
+    expect(logged('queue-settings-differ')).toEqual([
+      { queue: 'mail', message: expect.stringMatching(/maxDeliveries 3, not 1\. It has the newer revision 1/) },
+    ]);
     const fail = vi.fn(() => Promise.reject(new Error('no server')));
     await queues.work('mail', fail);
     await eventually(async () => expect(await queues.stats('failed')).toMatchObject({ ready: 1 }));

@@ -193,7 +193,7 @@ const expire = (name, from = `${name}-from`) =>
 const makeDue = (name, from) =>
   isDelivered(name, from, async () => {
     const timers = engine.topology.queue(from);
-    const page = await engine.inspect(timers, { state: 'delayed', limit: { messages: 1, bytes: 1 << 20 } });
+    const page = await engine.reader.inspect(timers, { state: 'delayed', limit: { messages: 1, bytes: 1 << 20 } });
     const { delayMs, ...message } = page.messageAt(0).message;
     await engine.purge(timers);
     await engine.publish([timers], message);

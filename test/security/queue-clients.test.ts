@@ -69,7 +69,15 @@ test('each call needs its right on its queue, and a refusal does not tell whethe
     return names;
   }
   expect(await allowed('web', 'mail')).toEqual(['declare', 'stats', 'publish']);
-  expect(await allowed('worker', 'mail')).toEqual(['declare', 'stats', 'peek', 'work', 'purge', 'findJob', 'removeJob']);
+  expect(await allowed('worker', 'mail')).toEqual([
+    'declare',
+    'stats',
+    'peek',
+    'work',
+    'purge',
+    'findJob',
+    'removeJob',
+  ]);
   for (const queue of ['secret', 'missing']) expect(await allowed('owner', queue)).toEqual([]);
   expect(await allowed('owner', 'mail')).toEqual(['declare', 'stats', 'revise', 'delete']);
 });
@@ -250,7 +258,10 @@ test('a worker without the right admin starts with a new revision, and is warned
 
 test("the rights on a job queue cover its failed jobs' queue, unless somebody else has created that", async () => {
   const rightsOn = (name: string) => ['admin', 'produce', 'consume'].map((operation) => `${operation} ${name}`);
-  const { engine, clientOf } = await start({ app: [...rightsOn('mail'), ...rightsOn('taken')], stranger: ['consume x'] });
+  const { engine, clientOf } = await start({
+    app: [...rightsOn('mail'), ...rightsOn('taken')],
+    stranger: ['consume x'],
+  });
   await engine.declare('taken/failed');
   const [queues, stranger] = [await clientOf('app'), await clientOf('stranger')];
   const denied = { code: 'NOT_AUTHORIZED' };
@@ -260,7 +271,9 @@ test("the rights on a job queue cover its failed jobs' queue, unless somebody el
   for (const name of ['mail', 'taken']) {
     const worker = await queues.work(name, (job) => job.reject('no'));
     await queues.publish(name, { body: name });
-    await eventually(async () => expect(await engine.stats(name === 'mail' ? 'mail/failed' : 'taken/refused')).toMatchObject({ ready: 1 }));
+    await eventually(async () =>
+      expect(await engine.stats(name === 'mail' ? 'mail/failed' : 'taken/refused')).toMatchObject({ ready: 1 }),
+    );
     await worker.stop();
   }
   expect(await engine.stats('taken/failed')).toMatchObject({ ready: 0 });

@@ -9,7 +9,9 @@ test('concurrent ensureTopic calls return the same topic, and later calls do not
   simulate(async ({ nodes }) => {
     const topics = await Promise.all(nodes.map(({ node }) => node.cluster.ensureTopic('notes', { partitions: 2 })));
     topics.push(await nodes[0].node.cluster.ensureTopic('notes', { partitions: 5, flush: 'sync', offsets: 'dense' }));
-    await expect(nodes[1].node.cluster.ensureTopic('notes', { retentionMs: 1000 })).rejects.toThrow('retentionMs -1, not 1000');
+    await expect(nodes[1].node.cluster.ensureTopic('notes', { retentionMs: 1000 })).rejects.toThrow(
+      'retentionMs -1, not 1000',
+    );
     expect(topics.map(({ topicId, partitions }) => [topicId, partitions.length])).toEqual(
       Array(4).fill([topics[0].topicId, 2]),
     );
