@@ -180,7 +180,7 @@ export async function redriveHead(
   check('limit', limit, integer(1));
   if (to !== undefined) targetOf(to);
   const count = Math.min(limit, HEAD_MESSAGES);
-  const head = await (id === undefined ? engine.head(source, count) : engine.withId(source, id, count));
+  const head = await (id === undefined ? engine.reader.head(source, count) : engine.reader.withId(source, id, count));
   const end = head.findIndex(({ message }) => !engine.topology.queue(to ?? message.deadLetterQueue ?? ''));
   if (end === 0) throw noTarget(source.name, head[0]!.message);
   await engine.shards.of(source).handle.confirm(origin);

@@ -104,7 +104,12 @@ export async function inspect(
   inspection: Parameters<Engine['inspect']>[1],
 ): Promise<InspectedMessages> {
   const { engine } = await data.openQueues();
-  return within(data.node, LEADER_WAIT_MS, `queue ${JSON.stringify(queue.name)}`, engine.inspect(queue, inspection));
+  return within(
+    data.node,
+    LEADER_WAIT_MS,
+    `queue ${JSON.stringify(queue.name)}`,
+    engine.reader.inspect(queue, inspection),
+  );
 }
 
 export function gone(state: MessageState): HttpError {

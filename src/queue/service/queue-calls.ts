@@ -114,7 +114,7 @@ export class QueueService implements Served<Omit<QueueCalls, 'route' | 'start'>>
     check('state', state, oneOf(['ready', 'delayed']));
     const queue = this.#queue(target, 'consume');
     return this.#caller.holding(CLIENT_MESSAGE_BYTES, async () => {
-      const listed = await this.#engine.list(queue, state, { messages: count, bytes: CLIENT_MESSAGE_BYTES });
+      const listed = await this.#engine.reader.list(queue, state, { messages: count, bytes: CLIENT_MESSAGE_BYTES });
       return listed.map((each) => sentOf(each, queue));
     });
   }
