@@ -338,7 +338,7 @@ export class LetterMover {
     if (unroutable.length > 0 && !hasQueue)
       await this.#setAside(unroutable, new Error('they have no target, and their queue is gone'));
     const waiting = [
-      ...(hasQueue ? unroutable.map(({ tag }) => tag[1]) : []),
+      ...(hasQueue ? unroutable.map(({ tag: [_queue, number] }) => number) : []),
       ...corrupted.map(({ number }) => number),
     ];
     if (waiting.length === 0) return void (await session.submit<'moved'>(['moved', queue.id, last]));

@@ -92,7 +92,7 @@ export class ShardReader {
     }
     const messages: StoredMessage[] = [];
     for (let i = 0, at = 0; i < rows.length; i++) {
-      const { length } = rows[i]![0];
+      const { length } = offsetsIn(rows[i]!);
       if (isRepeat(rows, i)) messages.push(messages[i - 1]!);
       else if (length === 1) messages.push(pieces[at++]!);
       else {
@@ -215,12 +215,13 @@ export function leadingMachine(
 
 /** A message that went to many queues is in consecutive rows, and is read once. */
 function isRepeat(rows: readonly MessageRow[], i: number): boolean {
-  return i > 0 && rows[i]![0][0] === rows[i - 1]![0][0];
+  return i > 0 && offsetsIn(rows[i]!)[0] === offsetsIn(rows[i - 1]!)[0];
 }
 
 function offsetsOf(rows: readonly MessageRow[]): number[] {
   const offsets: number[] = [];
-  for (let i = 0; i < rows.length; i++) if (!isRepeat(rows, i)) for (const offset of rows[i]![0]) offsets.push(offset);
+  for (let i = 0; i < rows.length; i++)
+    if (!isRepeat(rows, i)) for (const offset of offsetsIn(rows[i]!)) offsets.push(offset);
   return offsets;
 }
 
@@ -231,4 +232,8 @@ async function firstPieces(running: RunningMachine<ShardMachine>, offsets: numbe
     bytes += length;
     return bytes <= READ_BYTES;
   });
+}
+
+function offsetsIn([pieces]: MessageRow): number[] {
+  return pieces;
 }

@@ -100,10 +100,11 @@ export class ClientSession implements DeliveryHost {
   }
 
   async submit(command: CommandOf<'reject'> | CommandOf<'extend'>, body?: Buffer): Promise<boolean> {
+    const [name, delivery, ms = null] = command;
     const answer =
-      command[0] === 'reject'
-        ? this.#results.track(this.#tell<'reject'>(['reject', this.#name, command[1], body!]))
-        : this.#tell<'extend'>(['extend', this.#name, command[1], command[2] ?? null]);
+      name === 'reject'
+        ? this.#results.track(this.#tell<'reject'>(['reject', this.#name, delivery, body!]))
+        : this.#tell<'extend'>(['extend', this.#name, delivery, ms]);
     return (await answer) === true;
   }
 
@@ -248,7 +249,8 @@ export class ClientSession implements DeliveryHost {
   }
 
   /** Adds the remaining pieces of a message to its delivery. @returns false if the session no longer holds it, or it is beyond repair */
-  async #readRest([number, id, , , , , pieceCount, pieces]: SentDelivery, options: CallOptions): Promise<boolean> {
+  async #readRest(delivery: SentDelivery, options: CallOptions): Promise<boolean> {
+    const [number, id, _storedAt, _failures, _interruptions, _ticket, pieceCount, pieces] = delivery;
     const isBeyondRepair = pieces.length === 0;
     try {
       while (pieces.length < pieceCount) {

@@ -71,9 +71,9 @@ export class WorkerService implements Served<WorkerCalls> {
     this.#caller.require('any', firstQueue);
     check('leaseMs', leaseMs, integer(LEASE_MS.min, LEASE_MS.max));
     const leader = this.leaderOf(session);
-    const { state } = leader.machine;
-    if (state.workers.get(session[1]) === undefined) this.#caller.admitWorker(this.#engine);
-    await leader.submit(['worker', session[1], ['open', this.#caller.user, leaseMs]]);
+    const [_shard, key] = session;
+    if (leader.machine.state.workers.get(key) === undefined) this.#caller.admitWorker(this.#engine);
+    await leader.submit(['worker', key, ['open', this.#caller.user, leaseMs]]);
     return this.#find(session).lease.lastSent;
   }
 
@@ -152,12 +152,11 @@ export class WorkerService implements Served<WorkerCalls> {
   }
 
   settle(session: SessionName, given: Parameters<WorkerCalls['settle']>[1]): Promise<number[]> {
-    const isSettlement = (each: unknown): boolean =>
-      Array.isArray(each) &&
-      (OUTCOMES.includes(each[0]) || DURATION.test(each[0])) &&
-      Array.isArray(each[1]) &&
-      each[1].length > 0 &&
-      each[1].every(NUMBER.test);
+    const isSettlement = (each: unknown): boolean => {
+      const [outcome, numbers] = Array.isArray(each) ? each : [];
+      const hasOutcome = OUTCOMES.includes(outcome) || DURATION.test(outcome);
+      return hasOutcome && Array.isArray(numbers) && numbers.length > 0 && numbers.every(NUMBER.test);
+    };
     const isValid = Array.isArray(given) && given.every(isSettlement);
     if (!isValid || given.reduce((count, [, numbers]) => count + numbers.length, 0) > SETTLE_DELIVERIES)
       throw invalid('settlements', typeof given, `outcomes for up to ${SETTLE_DELIVERIES} deliveries`);
@@ -201,8 +200,9 @@ export class WorkerService implements Served<WorkerCalls> {
   async end(session: SessionName, lastSeen: number): Promise<void> {
     check('lastSeen', lastSeen, NUMBER);
     const leader = this.leaderOf(session);
-    if (leader.machine.state.workers.get(session[1])?.user === this.#caller.user)
-      await leader.submit(['worker', session[1], ['end', lastSeen]]);
+    const [_shard, key] = session;
+    if (leader.machine.state.workers.get(key)?.user === this.#caller.user)
+      await leader.submit(['worker', key, ['end', lastSeen]]);
   }
 
   leaderOf(session: SessionName): Leader {
@@ -216,9 +216,10 @@ export class WorkerService implements Served<WorkerCalls> {
 
   #find(session: SessionName): Found {
     const leader = this.leaderOf(session);
-    const worker = leader.machine.state.workers.get(session[1]);
+    const [shard, key] = session;
+    const worker = leader.machine.state.workers.get(key);
     if (worker?.user !== this.#caller.user) throw sessionEnded();
-    const { reader, leases } = this.#engine.shards.all[session[0]]!;
+    const { reader, leases } = this.#engine.shards.all[shard]!;
     return { reader, leader, worker, lease: leases.of(leader, worker) };
   }
 
@@ -248,22 +249,12 @@ export class WorkerService implements Served<WorkerCalls> {
     );
     const revisions = new Map<number, Revision>();
     const dateOf = leader.clock.converter();
-    const deliveries = holds.map(({ number, id, queue: { queue, retries }, message }, i): SentDelivery => {
-      if (!revisions.has(queue.id))
-        revisions.set(
-          queue.id,
-          revisionOf({ ...queue.settings, deadLetter: queue.settings.deadLetter ?? retries?.deadLetter }),
-        );
-      return [
-        number,
-        id,
-        dateOf(message.storedAt),
-        message.failures,
-        message.interruptions,
-        message.seq,
-        offsets[i]!.length,
-        [],
-      ];
+    // The fields are read before the bodies, since a delivery may end meanwhile.
+    const headers = holds.map(({ number, id, queue: { queue, retries }, message }, i) => {
+      const deadLetter = queue.settings.deadLetter ?? retries?.deadLetter;
+      if (!revisions.has(queue.id)) revisions.set(queue.id, revisionOf({ ...queue.settings, deadLetter }));
+      const { storedAt, failures, interruptions, seq } = message;
+      return [number, id, dateOf(storedAt), failures, interruptions, seq, offsets[i]!.length] as const;
     });
     const ended = [...worker.ended];
     // The deliveries count as sent before their bodies are read, since nothing may take them back meanwhile.
@@ -273,10 +264,11 @@ export class WorkerService implements Served<WorkerCalls> {
       holds.reduce((sum, { message }) => sum + message.size, 0),
     );
     const messages = holds.length === 0 ? [] : await this.#caller.holding(bytes, () => reader.readApart(leader, sent));
-    for (const [i, pieces] of messages.entries()) {
-      if (pieces instanceof VarveError) corruptedHolds.set(holds[i]!, pieces);
-      else deliveries[i]![7].push(...pieces);
-    }
+    const deliveries = messages.map((pieces, i): SentDelivery => {
+      if (!(pieces instanceof VarveError)) return [...headers[i]!, pieces];
+      corruptedHolds.set(holds[i]!, pieces);
+      return [...headers[i]!, []];
+    });
     return { deliveries, after, revisions: [...revisions], ended };
   }
 }

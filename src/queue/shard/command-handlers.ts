@@ -176,8 +176,9 @@ export function stepWorker(shard: ShardState, key: string, step: WorkerStep, ent
   shard.workers.changed.add(worker.id);
   if (step[0] === 'run') return runForWorker(shard, step[1], worker, session, entry);
   if (step[0] === 'deny') {
-    if (session.consumers.has(step[1])) worker.ended.push([step[1], 'denied']);
-    return cancel(shard, session, step[1], step[2], false, false);
+    const [, consumer, lastSent] = step;
+    if (session.consumers.has(consumer)) worker.ended.push([consumer, 'denied']);
+    return cancel(shard, session, consumer, lastSent, false, false);
   }
   worker.isAway = step[0] !== 'back';
   for (const consumer of session.consumers.values()) consumer.isAway = worker.isAway;

@@ -339,12 +339,11 @@ function listed(revisions: Map<number, Revision> | undefined): Pick<Exclude<Feed
 }
 
 function holdersOf({ holds }: ShardState, session: number, dateOf: DateOf): HolderRow[] {
-  const rows = new Map<number, [consumer: number, held: number, since: WallTime]>();
+  const rows = new Map<number, HolderRow>();
   for (const hold of holds.values()) {
     if (hold.session !== session) continue;
-    const row = rows.get(hold.id);
-    if (row === undefined) rows.set(hold.id, [hold.id, 1, dateOf(hold.deliveredAt)]);
-    else row[1]++;
+    const [_consumer, held, since] = rows.get(hold.id) ?? [hold.id, 0, dateOf(hold.deliveredAt)];
+    rows.set(hold.id, [hold.id, held + 1, since]);
   }
   return [...rows.values()];
 }
