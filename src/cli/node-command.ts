@@ -6,7 +6,7 @@
 import { setFlagsFromString } from 'node:v8';
 import { Command } from 'commander';
 import { pino } from 'pino';
-import { SHARD_KIND } from '../queue/shard-reader.js';
+import { SHARD_KIND } from '../queue/sessions/shard-reader.js';
 import { serveClients } from '../queue/service/serve-clients.js';
 import { queueMachines } from '../queue/open.js';
 import { advertisedAddress, listenersOf, resolveListenerOptions } from '../listener/options.js';

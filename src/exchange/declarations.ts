@@ -1,7 +1,7 @@
 /** AMQP's exchange and queue methods: declare, delete, bind, unbind and purge. Checks run in RabbitMQ's order. */
 import { UNGUARDED } from '../queue/contract/connections.js';
 import type { Origin } from '../concurrency/change-origin.js';
-import { addDeclarer, declarerFor, withDeclarer } from '../queue/declarers.js';
+import { addDeclarer, declarerFor, withDeclarer } from '../queue/duties/declarers.js';
 import type { Queue, QueueSettings } from '../queue/main.js';
 import { requireRights } from '../queue/contract/rights.js';
 import { AmqpError, notFound } from './format/errors.js';

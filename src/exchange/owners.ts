@@ -7,7 +7,7 @@
  */
 import type { Channel, Environment, Node } from '../main.js';
 import { openQueues, type Queue, type Topology } from '../queue/main.js';
-import { SHARD_KIND } from '../queue/shard-reader.js';
+import { SHARD_KIND } from '../queue/sessions/shard-reader.js';
 import { declaringNodeOf } from './routing/queue-declaration.js';
 
 const POLL_MS = 50;

@@ -8,19 +8,19 @@ import {
   type TopicView,
   VarveError,
 } from '../main.js';
-import { queueActivity } from './activity.js';
-import { serveAdministration } from './administration.js';
+import { queueActivity } from './operators/activity.js';
+import { serveAdministration } from './operators/administration.js';
 import { asError, callSafely } from '../diagnostics/callback-errors.js';
 import { checkFields, FUNCTION, integer } from '../errors/arguments.js';
-import { QUEUE_TOPICS, TOPOLOGY_TOPIC } from './disk-alarm.js';
-import { Engine } from './engine.js';
-import { shardShareBytes } from './hold-quotas.js';
-import { queueMetrics } from './metrics.js';
-import { queueReadiness } from './readiness.js';
+import { QUEUE_TOPICS, TOPOLOGY_TOPIC } from './sessions/disk-alarm.js';
+import { Engine } from './engine/engine.js';
+import { shardShareBytes } from './sessions/hold-quotas.js';
+import { queueMetrics } from './operators/metrics.js';
+import { queueReadiness } from './operators/readiness.js';
 import { MAX_SHARDS } from './shard/shard-commands.js';
 import { ShardMachine } from './shard/shard-machine.js';
-import { SHARD_KIND, SHARD_TOPIC } from './shard-reader.js';
-import { shardCounts } from './shards.js';
+import { SHARD_KIND, SHARD_TOPIC } from './sessions/shard-reader.js';
+import { shardCounts } from './sessions/shards.js';
 import { TopologyMachine } from './topology/topology-machine.js';
 import type { QueueEngineOptions, QueueMachineOptions } from './contract/types.js';
 import { Lifetime } from './contract/waiting.js';

@@ -7,7 +7,7 @@ import { TierLeader } from '../cluster/tier/tier-leader.js';
 import { parseDuration } from '../input/values.js';
 import type { AnyStateMachine } from '../main.js';
 import type { ShardMachine } from '../queue/shard/shard-machine.js';
-import { SHARD_TOPIC } from '../queue/shard-reader.js';
+import { SHARD_TOPIC } from '../queue/sessions/shard-reader.js';
 import { invalid } from '../errors/arguments.js';
 import type { TestCluster } from './test-cluster.js';
 import type { Duration } from './types.js';

@@ -2,7 +2,7 @@
 import { type Node, type Partition, VarveError } from '../main.js';
 import { checkOptionNames, invalid } from '../errors/arguments.js';
 import { shardOf } from '../queue/shard/shard-commands.js';
-import { SHARD_TOPIC } from '../queue/shard-reader.js';
+import { SHARD_TOPIC } from '../queue/sessions/shard-reader.js';
 import { ask, findQueue, partitionsOf } from './contents.js';
 import type { TestCluster } from './test-cluster.js';
 import type { Replicated } from './types.js';

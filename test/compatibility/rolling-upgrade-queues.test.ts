@@ -4,7 +4,7 @@ import amqp from 'amqplib';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { freePorts } from '../../harness/free-ports.js';
 import { FEATURE_LEVEL } from '../../src/conventions/features.js';
-import { SHARD_TOPIC } from '../../src/queue/shard-reader.js';
+import { SHARD_TOPIC } from '../../src/queue/sessions/shard-reader.js';
 import { OpenWireClient, textOf, topic } from '../brokers/activemq/openwire-client.js';
 import { RawMqtt } from '../clients/mqtt/raw-mqtt.mjs';
 import { onRequest } from '../requirements.js';

@@ -5,7 +5,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import { amqpMachines, listenAmqp } from '../../src/exports/amqp.js';
 import { kafkaMachines, listenKafka } from '../../src/exports/kafka.js';
 import { listenHttp } from '../../src/http/main.js';
-import { Engine } from '../../src/queue/engine.js';
+import { Engine } from '../../src/queue/engine/engine.js';
 import { openQueues } from '../../src/queue/main.js';
 import { hurriedClock } from '../brokers/amqp/hurried.js';
 import { varve } from '../cli/varve.js';

@@ -55,14 +55,14 @@ export const queueMutants = [
   {
     name: 'queue-append-repeated',
     says: 'a round of dead letters that is sent again is appended again',
-    file: 'src/queue/dead-letters.ts',
+    file: 'src/queue/duties/dead-letters.ts',
     changes: [['builder.finish({ producerId, producerEpoch, baseSequence: 0 })', 'builder.finish()']],
     killer: { files: ['test/queue/engine.test.ts'], test: 'into a partition' },
   },
   {
     name: 'queue-round-fenced',
     says: 'a producer id begins a round while its last one is open',
-    file: 'src/queue/dead-letters.ts',
+    file: 'src/queue/duties/dead-letters.ts',
     changes: [
       [
         'if (round === null) throw',
@@ -89,21 +89,21 @@ export const queueMutants = [
   {
     name: 'queue-participant-aborts',
     says: 'a transaction is committed in the shard that decides, and aborted in the others',
-    file: 'src/queue/transactions.ts',
+    file: 'src/queue/sessions/transactions.ts',
     changes: [["['finish', id, isCommitted]", "['finish', id, false]"]],
     killer: simulation,
   },
   {
     name: 'queue-session-not-renewed',
     says: 'a node that returns sends new messages into sessions that have ended',
-    file: 'src/queue/renewals.ts',
+    file: 'src/queue/sessions/renewals.ts',
     changes: [['lastSession?.renew();', '{}']],
     killer: { files: ['test/queue/stalls.test.ts'], test: 'loses no call' },
   },
   {
     name: 'queue-departure-not-awaited',
     says: 'a node counts as having released its departed clients as soon as it is heard again',
-    file: 'src/queue/lost-connections.ts',
+    file: 'src/queue/sessions/lost-connections.ts',
     changes: [[' || this.#departures.isAwaited(row.node)', '']],
     killer: { files: ['test/queue/stalls.test.ts'], test: 'departed client' },
   },

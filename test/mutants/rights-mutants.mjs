@@ -9,7 +9,7 @@ const KAFKA = 'src/brokers/kafka';
 const MQTT = 'src/brokers/mqtt';
 const SESSION = 'src/cluster/session';
 const DECLARATIONS = 'src/exchange/declarations.ts';
-const COMMANDS = 'src/queue/administration.ts';
+const COMMANDS = 'src/queue/operators/administration.ts';
 const HTTP_QUEUES = 'src/http/api/queue-access.ts';
 
 /** The name, the file, the check, what replaces it, and the test that notices. */
@@ -49,14 +49,14 @@ const CHECKS = [
   ],
   [
     'forwarded-to-topic',
-    'src/queue/dead-letters.ts',
+    'src/queue/duties/dead-letters.ts',
     "engine.topicQueues?.authorize?.(sender, 'produce', to);",
     '',
     'HTTP dead-letters: a stream',
   ],
   [
     'denied-administrator',
-    'src/queue/declarers.ts',
+    'src/queue/duties/declarers.ts',
     ' && deniedTargetsOf(client) === undefined',
     '',
     "administrator's dead letters",
@@ -278,7 +278,7 @@ const REMOVED = [
   ],
   [
     'deferred-message',
-    'src/queue/declarers.ts',
+    'src/queue/duties/declarers.ts',
     '.filter(({ access }) => hasAll(access, rights))',
     'AMQP dead-letters by name: a queue',
   ],
@@ -303,7 +303,7 @@ const REMOVED = [
   ],
   [
     'forwarded-source',
-    'src/queue/dead-letters.ts',
+    'src/queue/duties/dead-letters.ts',
     "engine.topicQueues?.authorize?.(sender, 'consume', queue);",
     'HTTP dead-letters what it has bound',
   ],

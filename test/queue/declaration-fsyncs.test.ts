@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { shardOf } from '../../src/queue/shard/shard-commands.js';
-import { SHARD_TOPIC } from '../../src/queue/shard-reader.js';
+import { SHARD_TOPIC } from '../../src/queue/sessions/shard-reader.js';
 import { FAST_DISK } from '../../torture/sim/sim-machine.js';
 import { simulate } from './simulate.js';
 

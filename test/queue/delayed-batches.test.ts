@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { shardOf } from '../../src/queue/shard/shard-commands.js';
-import { SHARD_TOPIC } from '../../src/queue/shard-reader.js';
+import { SHARD_TOPIC } from '../../src/queue/sessions/shard-reader.js';
 import { batchSizeAt, recordCountAt } from '../../src/record/record-batch.js';
 import { ALONE, simulate } from './simulate.js';
 

@@ -2,8 +2,8 @@
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { ADMIN_CHANNEL, type QueueSummary } from '../../src/queue/administration.js';
-import type { Engine } from '../../src/queue/engine.js';
+import { ADMIN_CHANNEL, type QueueSummary } from '../../src/queue/operators/administration.js';
+import type { Engine } from '../../src/queue/engine/engine.js';
 import { openQueues, type Queue, type QueueEngine, queueMachines } from '../../src/queue/main.js';
 import { batchOf, startCluster, until } from '../cluster/harness.js';
 import { leave, noSmallDisk, smallDisk } from '../disk/small-disk.js';

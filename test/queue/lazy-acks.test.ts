@@ -1,6 +1,6 @@
 /** Acknowledgements that wait to share a commit, on simulated time. */
 import { expect, test } from 'vitest';
-import type { Engine } from '../../src/queue/engine.js';
+import type { Engine } from '../../src/queue/engine/engine.js';
 import type { Delivery } from '../../src/queue/main.js';
 import { ALONE, simulate } from './simulate.js';
 

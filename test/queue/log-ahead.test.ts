@@ -5,7 +5,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { amqpMachines } from '../../src/exports/amqp.js';
 import { listenHttp } from '../../src/http/main.js';
 import { openQueues } from '../../src/queue/main.js';
-import { SHARD_TOPIC } from '../../src/queue/shard-reader.js';
+import { SHARD_TOPIC } from '../../src/queue/sessions/shard-reader.js';
 import { varve } from '../cli/varve.js';
 import { startCluster } from '../cluster/harness.js';
 import type { SimulatedCluster } from '../cluster/simulated-cluster.js';

@@ -1,6 +1,6 @@
 // Consumers on nodes that have no replica of their shard, on simulated time.
 import { expect, test, vi } from 'vitest';
-import { SHARD_TOPIC } from '../../src/queue/shard-reader.js';
+import { SHARD_TOPIC } from '../../src/queue/sessions/shard-reader.js';
 import { simulate } from './simulate.js';
 
 test('a delivery costs its node one request, and other nodes none', () =>

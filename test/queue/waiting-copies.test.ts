@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { openQueues, queueMachines } from '../../src/queue/main.js';
-import { ShardReader } from '../../src/queue/shard-reader.js';
+import { ShardReader } from '../../src/queue/sessions/shard-reader.js';
 import { eventually, simulateCluster } from '../cluster/harness.js';
 
 test('paused consumers keep only 64 MiB of messages from other nodes, and get the rest in order when they resume', async () => {

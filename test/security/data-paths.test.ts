@@ -21,7 +21,7 @@ import { listenMqtt, mqttMachines } from '../../src/exports/mqtt.js';
 import { listenRocketmq, rocketmqMachines } from '../../src/exports/rocketmq.js';
 import { listenHttp } from '../../src/http/main.js';
 import { createBackup, decodeRead, type Node } from '../../src/main.js';
-import type { Engine } from '../../src/queue/engine.js';
+import type { Engine } from '../../src/queue/engine/engine.js';
 import { openQueues } from '../../src/queue/main.js';
 import { FrameType } from '../../src/rpc/protocol.js';
 import { SharedPartition } from '../../src/share/shared-partition.js';

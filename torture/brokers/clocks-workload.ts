@@ -9,7 +9,7 @@
 import { HOLD_MS } from '../../src/log/segments/store-clock.js';
 import { Admin, type Node, Producer, VarveError } from '../../src/main.js';
 import { openQueues, type Queue, type QueueEngine, queueMachines } from '../../src/queue/main.js';
-import { SHARD_TOPIC } from '../../src/queue/shard-reader.js';
+import { SHARD_TOPIC } from '../../src/queue/sessions/shard-reader.js';
 import { Table } from '../../src/table/main.js';
 import { SKEW_MS } from '../sim/time-accidents.js';
 import { brokersOf, check, type ModelClient, Outage } from './model-client.js';

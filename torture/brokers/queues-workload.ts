@@ -5,7 +5,7 @@
 import type { MachineKind, Node } from '../../src/main.js';
 import { type QueueEngine, queueMachines } from '../../src/queue/main.js';
 import type { ShardMachine } from '../../src/queue/shard/shard-machine.js';
-import { SHARD_TOPIC } from '../../src/queue/shard-reader.js';
+import { SHARD_TOPIC } from '../../src/queue/sessions/shard-reader.js';
 import type { Workload, WorkloadFactory, World } from './workloads.js';
 import { ModelledShard, ShardOracle } from '../queue/modelled-shard.js';
 import { DEAD, QueueClient, type QueueCluster, SHARDS, TOPIC } from './queues-client.js';

@@ -7,7 +7,7 @@ import type { ClientOptions } from '../../client/options.js';
 import { resolveClientOptions } from '../../client/resolved-options.js';
 import { responseOf } from '../../cluster/machine/call-replies.js';
 import { VarveError } from '../../errors/errors.js';
-import { ADMIN_CHANNEL, type AdminRequests } from '../../queue/administration.js';
+import { ADMIN_CHANNEL, type AdminRequests } from '../../queue/operators/administration.js';
 import { FrameType } from '../../rpc/protocol.js';
 
 type Name = keyof AdminRequests;

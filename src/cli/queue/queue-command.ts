@@ -3,7 +3,7 @@ import { Command } from 'commander';
 import { VarveError } from '../../errors/errors.js';
 import { integerArgument } from '../../input/argument.js';
 import { quoted } from '../../input/terminal-text.js';
-import { type NewQueue, PEEK_BODY_BYTES, PEEK_MAX, type QueueSummary } from '../../queue/administration.js';
+import { type NewQueue, PEEK_BODY_BYTES, PEEK_MAX, type QueueSummary } from '../../queue/operators/administration.js';
 import { MAX_SHARDS } from '../../queue/shard/shard-commands.js';
 import { ask, type BrokerFlags, explained, print, tellIfNobodyAnswers, withBroker } from '../broker-command.js';
 import { QueueClient } from './queue-client.js';

@@ -1,7 +1,7 @@
 /** Queues and their messages, as tables and as JSON. */
 import { isUtf8 } from 'node:buffer';
 import { printable } from '../../input/terminal-text.js';
-import type { PeekedMessage, QueueSummary } from '../../queue/administration.js';
+import type { PeekedMessage, QueueSummary } from '../../queue/operators/administration.js';
 import type { Queue } from '../../queue/main.js';
 import { newTable } from '../reports/topic-report.js';
 

@@ -1,6 +1,6 @@
 /** How a policy combines with the arguments of a queue, by RabbitMQ's rules. It applies only to queues that were declared over AMQP. */
 import type { ClusterAccess, Policy, PolicyTarget } from '../../main.js';
-import { firstDeclarerOf, withDeclarer } from '../../queue/declarers.js';
+import { firstDeclarerOf, withDeclarer } from '../../queue/duties/declarers.js';
 import type { Queue, QueueAdjustment } from '../../queue/main.js';
 import { Field, type Table } from '../format/field-table.js';
 import { unqualify } from './names.js';

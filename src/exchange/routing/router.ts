@@ -6,7 +6,7 @@
  * A delayed message is a timer in a hidden queue, and is routed by the bindings and rights of the moment at which it is due.
  */
 import { type ClusterAccess, type Node, Pacer } from '../../main.js';
-import { declarersOf, onBehalfOf } from '../../queue/declarers.js';
+import { declarersOf, onBehalfOf } from '../../queue/duties/declarers.js';
 import {
   type DeadLetter,
   type DeadLetterRoute,

@@ -5,7 +5,7 @@ import { routerOf } from '../../exchange/open.js';
 import type { Router } from '../../exchange/routing/router.js';
 import type { Node } from '../../cluster/node/node.js';
 import { VarveError } from '../../errors/errors.js';
-import type { Engine } from '../../queue/engine.js';
+import type { Engine } from '../../queue/engine/engine.js';
 import { Pacer } from '../../concurrency/scheduler.js';
 import { type ConnectionTable, type ConsumerTable, measureConnections, measureConsumers } from './client-tables.js';
 import type { Fault, NodeRow } from './contract.js';

@@ -2,7 +2,7 @@
  * Checks rights on queues. JMS subscriptions, the brokers' own queues and exclusive queues also need admin on the
  * cluster: ACLs protect the first two under other names, and an exclusive queue belongs to one connection.
  */
-import { pinQueue } from '../../queue/administration.js';
+import { pinQueue } from '../../queue/operators/administration.js';
 import { NO_CLIENT } from '../../concurrency/change-origin.js';
 import { authorizeReader, rightsOnTopic } from '../../exchange/routing/queue-rights.js';
 import type { Operation, Resource } from '../../access/access-rules.js';

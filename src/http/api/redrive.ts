@@ -1,8 +1,8 @@
 /** The routes that move ready messages from one queue to others. */
 import { VarveError } from '../../errors/errors.js';
-import type { Engine } from '../../queue/engine.js';
+import type { Engine } from '../../queue/engine/engine.js';
 import type { Queue, QueuedMessage } from '../../queue/main.js';
-import { type Candidate, Redrive } from '../../queue/redrive.js';
+import { type Candidate, Redrive } from '../../queue/engine/redrive.js';
 import type { MessageKey } from '../../queue/shard/shard-machine.js';
 import type { RedriveRequest, RedriveResult, ResendRequest } from './contract.js';
 import { HttpError } from './failures.js';

@@ -1,10 +1,10 @@
 /** The types of a route of RabbitMQ's management API and of its requests. */
 
-import { pinQueue } from '../../queue/administration.js';
+import { pinQueue } from '../../queue/operators/administration.js';
 import { DEFAULT_VHOST, qualify } from '../../exchange/routing/names.js';
 import { Owners } from '../../exchange/owners.js';
 import { VirtualHost } from '../../exchange/virtual-host.js';
-import { TOPOLOGY_TOPIC } from '../../queue/disk-alarm.js';
+import { TOPOLOGY_TOPIC } from '../../queue/sessions/disk-alarm.js';
 import type { Given } from '../../declarations/given.js';
 import type { ClusterData, OpenQueues } from '../api/cluster-data.js';
 import { HttpError } from '../api/failures.js';

@@ -5,8 +5,8 @@
 import { invariant } from '../../main.js';
 import type { Queue } from '../contract/types.js';
 import type { Lifetime } from '../contract/waiting.js';
-import type { HeldDelivery } from '../shard-session.js';
-import type { JobListener, Subscription } from '../worker.js';
+import type { HeldDelivery } from '../sessions/shard-session.js';
+import type { JobListener, Subscription } from '../consumers/worker.js';
 
 /** The consumer's requests. Each returns the deliveries after `lastSeen` to the queue, and never rejects. */
 export interface ConsumerCalls {

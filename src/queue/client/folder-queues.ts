@@ -5,11 +5,11 @@ import { callSafely, warnOfCallbackErrors } from '../../diagnostics/callback-err
 import { checkFields, FUNCTION, STRING } from '../../errors/arguments.js';
 import { type MachineHandle, Node, type NodeEvent, VarveError } from '../../main.js';
 import type { FolderQueueOptions, Queues } from '../contract/worker-types.js';
-import { TOPOLOGY_TOPIC } from '../disk-alarm.js';
-import type { Engine } from '../engine.js';
+import { TOPOLOGY_TOPIC } from '../sessions/disk-alarm.js';
+import type { Engine } from '../engine/engine.js';
 import { openEngine, queueMachines } from '../open.js';
 import type { ShardMachine } from '../shard/shard-machine.js';
-import { SHARD_TOPIC } from '../shard-reader.js';
+import { SHARD_TOPIC } from '../sessions/shard-reader.js';
 
 /** The folder's cluster id. A folder of any other node, or of a table, is therefore refused. */
 const CLUSTER_ID = 'queue-folder';

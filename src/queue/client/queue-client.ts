@@ -32,8 +32,8 @@ import type {
   WorkOptions,
 } from '../contract/worker-types.js';
 import { shardOf } from '../shard/shard-commands.js';
-import { type JobListener, type JobSource, type Subscription, Worker } from '../worker.js';
-import { ClientSession } from './client-session.js';
+import { type JobListener, type JobSource, type Subscription, Worker } from '../consumers/worker.js';
+import { WorkerConnection } from './worker-connection.js';
 import { QueueLink } from './queue-link.js';
 import { QueueWriter } from './queue-writer.js';
 
@@ -243,7 +243,7 @@ class ClientJobs implements JobSource {
   readonly onEvent: (event: NodeEvent) => void;
   readonly #link: QueueLink;
   readonly #leaseMs: number;
-  readonly #sessions = new Map<number, ClientSession>();
+  readonly #sessions = new Map<number, WorkerConnection>();
   /** The results of jobs that no shard has answered yet. */
   readonly #results = new PendingCalls();
   isClosed = false;
@@ -265,7 +265,7 @@ class ClientJobs implements JobSource {
     if (this.isClosed) throw new VarveError('CLOSED', 'the queues are closed');
     const shard = shardOf(queue.id);
     if (this.#sessions.get(shard)?.isEnded !== false)
-      this.#sessions.set(shard, new ClientSession(this.#link, queue, this.#leaseMs, this.#results, this.onError));
+      this.#sessions.set(shard, new WorkerConnection(this.#link, queue, this.#leaseMs, this.#results, this.onError));
     return this.#sessions.get(shard)!.subscribe(queue, listener);
   }
 

@@ -7,7 +7,7 @@ import { NAME } from '../contract/arguments.js';
 import { sourceByName, sourceOf } from '../contract/job-queues.js';
 import type { Requester } from '../contract/rights.js';
 import type { Queue } from '../contract/types.js';
-import type { Engine } from '../engine.js';
+import type { Engine } from '../engine/engine.js';
 
 const MIB = 1024 * 1024;
 /** The bytes of requests and responses that a node holds for one connection, and at most for all. */

@@ -18,10 +18,10 @@ import { decodeMessage, encodeMessage, MAX_DEAD_LETTER_HEAD_BYTES } from '../con
 import type { Declaration, Message, Queue, QueueSettings, QueueStats } from '../contract/types.js';
 import { isRecoverableElsewhere } from '../contract/waiting.js';
 import type { ListedMessage } from '../contract/worker-types.js';
-import { addDeclarer, declarerFor, replaceDeclarers, rightsToForward, withDeclarer } from '../declarers.js';
-import type { Engine } from '../engine.js';
-import type { PublishKind } from '../publisher.js';
-import { redriveHead } from '../redrive.js';
+import { addDeclarer, declarerFor, replaceDeclarers, rightsToForward, withDeclarer } from '../duties/declarers.js';
+import type { Engine } from '../engine/engine.js';
+import type { PublishKind } from '../engine/publisher.js';
+import { redriveHead } from '../engine/redrive.js';
 import type { QueueCaller } from './queue-caller.js';
 
 /** The settings that only a broker can serve. */

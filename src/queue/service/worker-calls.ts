@@ -15,14 +15,14 @@ import {
 } from '../contract/client-calls.js';
 import { type Revision, revisionOf } from '../contract/revisions.js';
 import type { Lifetime } from '../contract/waiting.js';
-import type { Engine } from '../engine.js';
+import type { Engine } from '../engine/engine.js';
 import { piecesOf } from '../shard/message-ref.js';
 import type { Hold } from '../shard/holders.js';
 import { CHUNK_BYTES, type Outcome, type Settlement, type ShardErrorCode } from '../shard/shard-commands.js';
 import type { WorkerCommand, WorkerSession } from '../shard/worker-sessions.js';
-import { leadingMachine, type ShardReader } from '../shard-reader.js';
-import { MAX_DETAIL_LENGTH, SETTLE_DELIVERIES } from '../shard-session.js';
-import type { Leader, Lease } from '../worker-leases.js';
+import { leadingMachine, type ShardReader } from '../sessions/shard-reader.js';
+import { MAX_DETAIL_LENGTH, SETTLE_DELIVERIES } from '../sessions/shard-session.js';
+import type { Leader, Lease } from '../sessions/worker-leases.js';
 import type { QueueCaller } from './queue-caller.js';
 
 const NUMBER = integer(0);

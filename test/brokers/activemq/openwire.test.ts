@@ -8,7 +8,7 @@ import { decodeProperties, encodeProperties } from '../../../src/brokers/activem
 import { listenOpenWire, startOpenWire } from '../../../src/exports/activemq.js';
 import { BrokerConnection } from '../../../src/listener/connection.js';
 import { openQueues } from '../../../src/queue/main.js';
-import { Owner } from '../../../src/queue/owner.js';
+import { Owner } from '../../../src/queue/sessions/owner.js';
 import { until } from '../../cluster/harness.js';
 import { sized } from '../../size.js';
 import { temporaryDirectory } from '../../temporary-directory.js';

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import { Link } from '../../../src/brokers/amqp/server/link.js';
 import { listenAmqp, startAmqp } from '../../../src/exports/amqp.js';
-import { Engine } from '../../../src/queue/engine.js';
+import { Engine } from '../../../src/queue/engine/engine.js';
 import { openQueues, queueMachines } from '../../../src/queue/main.js';
 import { hashOf, shardOf } from '../../../src/queue/shard/shard-commands.js';
 import {

@@ -16,7 +16,7 @@ import { CreateTopics } from '../../../src/brokers/kafka/protocol/apis/admin.js'
 import { Fetch } from '../../../src/brokers/kafka/protocol/apis/data.js';
 import { listenHttp } from '../../../src/http/main.js';
 import { BatchBuilder } from '../../../src/main.js';
-import { Engine } from '../../../src/queue/engine.js';
+import { Engine } from '../../../src/queue/engine/engine.js';
 import { RawMqtt } from '../../clients/mqtt/raw-mqtt.mjs';
 import { TestCluster, until } from '../../cluster/harness.js';
 import { removeDirectory } from '../../temporary-directory.js';

@@ -22,7 +22,7 @@ import { Admin } from '../../../src/client/admin/admin.js';
 import type { NodeStatus, PartitionStatus } from '../../../src/cluster/status.js';
 import { VarveError } from '../../../src/errors/errors.js';
 import type { CreateTopicOptions } from '../../../src/main.js';
-import { SHARD_TOPIC } from '../../../src/queue/shard-reader.js';
+import { SHARD_TOPIC } from '../../../src/queue/sessions/shard-reader.js';
 import { RunError } from '../../outcome/outcome.js';
 import { FakedClock } from '../injection/faked-clock.js';
 import { Trap } from '../injection/trap.js';

@@ -8,7 +8,7 @@
  * the message *unfiltered*, and its consumer drops what the selector rejects.
  */
 import { invariant, type MemoryAccount, type Node, Pacer } from '../../../main.js';
-import { onBehalfOf } from '../../../queue/declarers.js';
+import { onBehalfOf } from '../../../queue/duties/declarers.js';
 import {
   type DeadLetterReason,
   type Message,
