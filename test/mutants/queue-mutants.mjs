@@ -11,6 +11,27 @@ export const queueMutants = [
     killer: model,
   },
   {
+    name: 'queue-failed-job-dropped',
+    says: 'a job queue without a deadLetter destroys a failed job',
+    file: 'src/queue/shard/shard-state.ts',
+    changes: [['if (isFailedJob || ', 'if (']],
+    killer: { files: ['test/queue/jobs.test.ts'], test: 'folder.* is kept with its cause' },
+  },
+  {
+    name: 'queue-running-job-blocks-id',
+    says: "a running job's id counts as waiting, so that its successor is dropped",
+    file: 'src/queue/shard/job-ids.ts',
+    changes: [['return entry?.isRunning ? undefined : entry;', 'return entry;']],
+    killer: model,
+  },
+  {
+    name: 'queue-jobs-before-their-version',
+    says: 'a shard marks job queues while replicas of 0.8.0 ignore the flags',
+    file: 'src/queue/shard/shard-rules.ts',
+    changes: [["'job-queues': 7,", "'job-queues': 6,"]],
+    killer: model,
+  },
+  {
     name: 'queue-pin-ignored',
     says: 'the end of a session releases what a prepared transaction acknowledges',
     file: 'src/queue/shard/shard-state.ts',

@@ -33,7 +33,7 @@ function shape(machine, rule, file, line) {
   return bothWays(machine, rule, file, { always: change('true'), never: change('false') });
 }
 
-const SHARD = 'src/queue/shard/shard-state.ts';
+const SHARD = 'src/queue/shard/command-handlers.ts';
 const MQTT = 'src/brokers/mqtt/machine.ts';
 const TRANSACTIONS = 'src/brokers/kafka/transactions/transaction-machine.ts';
 const GROUPS = 'src/brokers/kafka/groups/machine/group-machine.ts';
@@ -45,18 +45,23 @@ export const replayMutants = [
   ...rows('shard', 'src/queue/shard/shard-rules.ts', 6),
   ...rows('table', 'src/table-state/table-rules.ts', 4),
 
-  ...shape('shard', 'publish-needs-queues', SHARD, 'if («needsQueues» && !this.#hasAll(queues))'),
-  ...shape('shard', 'publish-reports-duplicate', SHARD, '«reportsDuplicate» && queues.filter('),
+  ...shape('shard', 'publish-needs-queues', SHARD, 'if («needsQueues» && !hasAll(shard, queues))'),
+  ...shape(
+    'shard',
+    'publish-reports-duplicate',
+    'src/queue/shard/publishing.ts',
+    '«reportsDuplicate» && queues.filter(',
+  ),
   ...shape('shard', 'settle-answers-each', SHARD, 'return «answersEach» ? missed'),
   ...shape('shard', 'cancel-hands-over', SHARD, 'lastSeen, «handsOver», isInterrupted),'),
   ...shape('shard', 'cancel-interrupts', SHARD, 'lastSeen, handsOver, «isInterrupted»),'),
-  ...shape('shard', 'stage-needs-queues', SHARD, '(!«needsQueues» || this.#hasAll(queues))'),
+  ...shape('shard', 'stage-needs-queues', SHARD, '(!«needsQueues» || hasAll(shard, queues))'),
   ...shape('shard', 'delete-checks-owner', SHARD, 'const isAdopted = «owner !== undefined» &&'),
   {
     name: 'replay-shard-identify-ignored',
     says: 'the shard machine ignores the command "identify"',
     file: SHARD,
-    changes: [['this.#identify(session.consumers.get(consumer), client)', 'undefined']],
+    changes: [['identify(shard, session.consumers.get(consumer), client)', 'undefined']],
     killer: killer('shard'),
   },
   ...shape('topology', 'remove-checks-queue', TOPOLOGY, 'const isOther = «queue !== undefined» &&'),

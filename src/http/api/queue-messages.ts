@@ -25,7 +25,7 @@ import { within } from './survey.js';
 export const SLICE = { messages: 512, bytes: 1024 * 1024 };
 const LEADER_WAIT_MS = 10_000;
 
-type InspectedMessages = Awaited<ReturnType<Engine['inspect']>>;
+type InspectedMessages = Awaited<ReturnType<Engine['reader']['inspect']>>;
 
 export interface Position {
   readonly state: MessageState;
@@ -101,7 +101,7 @@ export async function find(
 export async function inspect(
   queue: Queue,
   { data }: Call,
-  inspection: Parameters<Engine['inspect']>[1],
+  inspection: Parameters<Engine['reader']['inspect']>[1],
 ): Promise<InspectedMessages> {
   const { engine } = await data.openQueues();
   return within(
