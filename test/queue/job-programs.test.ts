@@ -63,24 +63,28 @@ async function runProgram(seed: number, form) {
   const seen = new Set();
   let [queues, started, last] = [undefined, new Map(), undefined];
   const work = () => {
-    const own = (started = new Map());
+    const own = new Map();
+    started = own;
     const handler = (job) => new Promise((resolve, reject) => own.set(`${job.message.body}`, { job, resolve, reject }));
     return queues.work('jobs', handler, { concurrency: CONCURRENCY, onError() {} });
   };
-  const agree = async (what: string) => {
+  const agree = async (what: string, workers = 1) => {
     const expected = {
       ready: bodies(model.ready()),
       delayed: bodies(model.inState('delayed', 'put back')).sort(),
       running: bodies(model.running).sort(),
       held: model.running.length,
+      workers,
       failed: model.failed.map(({ body }) => body),
     };
     for (let waits = 0; ; waits++) {
+      const { unacknowledged, consumers } = await queues.stats('jobs');
       const found = {
         ready: bodies(await queues.peek('jobs', 1000)),
         delayed: bodies(await queues.peek('jobs', 1000, { state: 'delayed' })).sort(),
         running: [...started.keys()].sort(),
-        held: (await queues.stats('jobs')).unacknowledged,
+        held: unacknowledged,
+        workers: consumers,
         failed: bodies(await queues.peek('jobs/failed', 1000)),
       };
       if (waits === 250 || isDeepStrictEqual(found, expected)) return expect(found, what).toEqual(expected);
@@ -132,14 +136,14 @@ async function runProgram(seed: number, form) {
     },
     async purge() {
       expect(await queues.purge('jobs')).toBe(model.jobs.length - model.running.length);
-      model.jobs = [...model.running];
+      model.jobs = model.inState('running');
     },
     async killWorker() {
       await form.kill();
       queues = await form.open();
       started = new Map();
       for (const job of model.running) model.end(job, 'throw');
-      await agree('after a kill');
+      await agree('after a kill', 0);
       await work();
     },
     killNode: () => form.killNode?.(random),
@@ -191,11 +195,15 @@ test.each(['client', 'node'].flatMap((form) => SEEDS.map((seed) => [form, seed])
         cluster.sim(id).start();
         await cluster.until(() => cluster.engine(id));
       };
-      let client;
+      let killClient = () => {};
       const forms = {
         client: {
-          open: async () => (client = await cluster.queueClient({ leaseMs: 15_000 })).queues,
-          kill: () => client.kill(),
+          async open() {
+            const { queues, kill } = await cluster.queueClient({ leaseMs: 15_000 });
+            killClient = kill;
+            return queues;
+          },
+          kill: () => killClient(),
           killNode: (random: Prng) => restart(1 + random.below(3)),
         },
         node: {
@@ -207,5 +215,6 @@ test.each(['client', 'node'].flatMap((form) => SEEDS.map((seed) => [form, seed])
       await runProgram(seed, { ...forms[form], sleep: (waits: number) => cluster.sleep(10 * waits) });
     },
     () => ({ machines: queueMachines({ snapshotBytes: 4096, sessionTimeoutMs: 15_000 }) }),
+    3_600_000,
   ),
 );

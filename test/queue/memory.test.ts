@@ -21,7 +21,7 @@ test('a signal ends the waits for the alarm, for room and for a current topology
     const engine = cluster.engine(1);
     cluster.sim(1).node.memory.track('test', () => 16 * MIB);
     await cluster.until(() => engine.blocked !== undefined);
-    using _throttled = vi.spyOn(engine, 'throttled', 'get').mockReturnValue(true);
+    using _throttled = vi.spyOn(engine.publisher, 'throttled', 'get').mockReturnValue(true);
     using _stale = vi.spyOn(engine.topology, 'isCurrent', 'get').mockReturnValue(false);
     const aborter = new AbortController();
     const options = { signal: aborter.signal };

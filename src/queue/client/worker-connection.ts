@@ -167,6 +167,8 @@ export class WorkerConnection implements DeliveryHost {
     this.#consumers.delete(drained);
     this.#consumers.set(id, consumer);
     this.#replaced.add(drained);
+    // The result of the handler that has just ended goes first, since it may free a group whose job has the next turn.
+    await this.#unsent?.missed;
     try {
       const call = ['consume', this.#name, id, consumer.queue.id, consumer.listener.concurrency] as const;
       await this.#link.call<'consume'>(call, { shard: this.#name[0], timeoutMs: Infinity });

@@ -1,4 +1,4 @@
-/** The public interface of a node's queues: docs/reference/queues.md. */
+/** The public interface of a node's queues: docs/reference/queue-engine.md. */
 import type { Origin } from '../../concurrency/change-origin.js';
 import type { AbortOptions } from '../../main.js';
 import type { OwnerConnection } from './connections.js';

@@ -1,4 +1,4 @@
-/** The public interface of the queue engine: docs/reference/queues.md. */
+/** The public interface of the queue engine: docs/reference/queue-engine.md. */
 import type { Origin } from '../../concurrency/change-origin.js';
 import type { AbortOptions, ClientIdentity, Operation, Partition, RecordInput } from '../../main.js';
 import type { Fence, RequestGuard } from './connections.js';

@@ -1,7 +1,7 @@
 /** Applies the commands of consumers, and settles their deliveries. */
 import type { RemoteClient } from '../contract/types.js';
 import type { Consumer, Hold, Holder } from './holders.js';
-import { QueueState } from './queue-state.js';
+import type { QueueState } from './queue-state.js';
 import { select } from './selection.js';
 import type { ConsumerSettings, Outcome, Settlement, ShardErrorCode } from './shard-commands.js';
 import { follows } from './shard-rules.js';
