@@ -14,7 +14,14 @@ import { script } from '../../harness/script.js';
 import { HEAP_GROWING_PERCENT } from '../../src/cli/node-command.js';
 import { argument, integerArgument } from '../../src/input/argument.js';
 import { Node, VarveError } from '../../src/main.js';
-import { type Message, openQueues, type Queue, type QueueEngine, queueMachines } from '../../src/queue/main.js';
+import {
+  type Message,
+  openQueues,
+  type Queue,
+  type QueueEngine,
+  type QueueSettings,
+  queueMachines,
+} from '../../src/queue/main.js';
 
 const MIB = 1024 * 1024;
 const DAY_MS = 24 * 60 * 60 * 1000;
@@ -51,6 +58,8 @@ const SCENARIOS: Readonly<Record<string, SizeScenario>> = {
     },
     check: async (engine, count) => assert.equal((await engine.declare('delayed')).stats.delayed, count),
   },
+  ids: jobsWithIds({}),
+  deduplicated: jobsWithIds({ deduplicationMs: DAY_MS }),
   queues: {
     count: 10_000,
     limit: ['memory', 512 * MIB],
@@ -86,6 +95,20 @@ const SCENARIOS: Readonly<Record<string, SizeScenario>> = {
       assert.deepEqual((await engine.get(await declare(engine, 'busy')))!.delivery.message.body, small),
   },
 };
+
+function jobsWithIds(settings: QueueSettings): SizeScenario {
+  const idOf = (index: number): string => `${index}`.padStart(36, '0');
+  return {
+    count: 1_000_000,
+    limit: ['memory', 1024 * MIB],
+    async fill(engine, count) {
+      await engine.declare('jobs', settings);
+      await inBursts(count, (i) => engine.publish('jobs', { body: small, id: idOf(i) }));
+    },
+    check: async (engine, count) =>
+      assert.deepEqual((await engine.findJob('jobs', idOf(count - 1)))!.message.body, small),
+  };
+}
 
 async function declare(engine: QueueEngine, name: string): Promise<Queue> {
   return (await engine.declare(name)).queue;

@@ -11,6 +11,10 @@ export const INTENDED_BREAKS = {
   BROKER_SAFETY_LEVEL: ['export varve BROKER_SAFETY_LEVEL', 'type BROKER_SAFETY_LEVEL'],
   '--repeats': ['command varve bench --repeats'],
   '--accept': [],
+  QUEUE_FULL: [],
+  DUPLICATE_ID: [],
+  'queue-settings-differ': [],
+  ensureTopic: [],
   FullClientAccess: [
     'type FullClientAccess',
     'type TokenLogin.accessAt(): FullClientAccess',

@@ -13,7 +13,19 @@ import { replicatedShapes } from './replicated-shapes.mjs';
 const RELEASED = { commit: '0377c0e6', level: 12 };
 
 /** The beginnings of the facts that were added since, each with the feature that the code asks for before it writes them. */
-const ADDED: Record<string, keyof typeof FEATURES> = {};
+const ADDED: Record<string, keyof typeof FEATURES> = Object.fromEntries(
+  [
+    ...['shard.removeJob(', 'shard.work('],
+    // These are sent at any level. Like a replica of 0.8.0, `apply` ignores them until the shard has the version of that feature.
+    ...['shard.consume(3).isWorker', 'shard.worker(2)<1><3>.isWorker', 'shard.publish(5)', 'shard.revise(2).'],
+    ...['shard.settle(1)<><2>', 'shard.worker(2)<1><1><><2>', 'shard.prepare(4)<><2>'],
+    // Only that version's rules set these.
+    ...['shard.publish(): "DUPLICATE_ID"', 'shard.publish(): "QUEUE_FULL"', 'shard.declare().revision.'],
+    ...['shard.declare().queue', 'topology.guarded<1><2><><1>', 'topology.notices<2><><1>'].map(
+      (at) => `${at}.isJobQueue`,
+    ),
+  ].map((beginning) => [beginning, 'job-queues']),
+);
 
 const scratch = sharedDirectory();
 
