@@ -201,7 +201,7 @@ export class Node {
 
   /**
    * Measures free disk space and reserves some for these topics, whose logs must be written to before they can shrink:
-   * docs/reference/queues.md. Call it a few times a second while the node runs. Once the reserve is used up too, the node hands over the
+   * docs/reference/queue-engine.md. Call it a few times a second while the node runs. Once the reserve is used up too, the node hands over the
    * leadership of their partitions.
    * @throws VarveError DISK_FAILED, CLOSED
    */
