@@ -18,7 +18,7 @@ const ADDED: Record<string, keyof typeof FEATURES> = Object.fromEntries(
     ...['shard.removeJob(', 'shard.work('],
     // These are sent at any level. Like a replica of 0.8.0, `apply` ignores them until the shard has the version of that feature.
     ...['shard.consume(3).isWorker', 'shard.worker(2)<1><3>.isWorker', 'shard.publish(5)', 'shard.revise(2).'],
-    ...['shard.settle(1)<><2>', 'shard.worker(2)<1><1><><2>', 'shard.prepare(4)<><2>'],
+    ...['shard.settle(1)<><2>', 'shard.worker(2)<1><1><><2>', 'shard.prepare(4)<><2>', 'shard.move(6)'],
     // Only that version's rules set these.
     ...['shard.publish(): "DUPLICATE_ID"', 'shard.publish(): "QUEUE_FULL"', 'shard.declare().revision.'],
     ...['shard.declare().queue', 'topology.guarded<1><2><><1>', 'topology.notices<2><><1>'].map(

@@ -55,6 +55,15 @@ describe.each(FORMS)('%s', (form) => {
     expect(await fill('drops', 'drop-head')).toEqual([true, 'bc']);
   });
 
+  test('a full queue of failed jobs drops none', async () => {
+    const { queues } = await openForm(form);
+    await queues.declare('failed', { maxLength: 1 });
+    await queues.declare('mail', { deadLetter: { queue: 'failed' } });
+    await queues.work('mail', (job) => job.reject());
+    for (const body of 'ab') await queues.publish('mail', { body });
+    await eventually(async () => expect(bodiesOf(await queues.peek('failed', 9))).toEqual(['a', 'b']));
+  });
+
   test('an id is unique among the waiting jobs, which can be found and removed by it', async () => {
     const { queues } = await openForm(form);
     await queues.declare('mail');
@@ -157,4 +166,11 @@ test("a broker's calls mark no queue, and a broker's queue keeps its rules for a
   await expect(queues.removeJob('brokers', 'same')).rejects.toMatchObject(refused('INVALID_ARGUMENT', /broker/));
   await expect(queues.stats('brokers/failed')).rejects.toMatchObject(refused('UNKNOWN_QUEUE'));
   expect(await queues.stats('plain/failed')).toMatchObject({ ready: 0 });
+});
+
+test('a revision that adds a limit drops nothing from a queue that is not marked yet, as one of 0.8.0 is', async () => {
+  const { queues } = await openForm('node');
+  const { queue } = await queues.declare('mail');
+  for (const body of 'abc') await queues.publish([queue], { body });
+  expect((await queues.declare('mail', { revision: 1, maxLength: 1 })).stats).toMatchObject({ ready: 3 });
 });

@@ -221,7 +221,7 @@ export class ModelQueue {
     this.settings = { ...this.settings, revision, maxDeliveries, backoffMs, ackTimeoutMs, deadLetter };
     if (this.#version() < 7 || !this.#mayHoldJobs) return;
     for (const name of ['ttlMs', 'deduplicationMs', 'maxPriority', 'maxLength', 'maxBytes', 'overflow'] as const)
-      if (given[name] !== undefined) this.settings = { ...this.settings, [name]: given[name] };
+      if (given[name] !== undefined && this.mark()) this.settings = { ...this.settings, [name]: given[name] };
   }
 
   refuse(producer: string, sequence: number, { now, version, session }: Origin): void {

@@ -151,6 +151,7 @@ export class ShardModel {
         return isAccepted && repeated.length > 0 ? 'duplicate' : isAccepted;
       }
       if (command[0] === 'stage') return void this.#staged.set(session!.id, [...staged, published]);
+      if (command[6]) for (const id of queues) this.queues.get(id)?.mark();
       if (this.#origin.version >= 2 && command[4] && !queues.some((id) => this.queues.has(id))) return 'UNKNOWN_QUEUE';
       const key = `${command[3][0]}/${command[3][1]}`;
       const isLimited = this.#origin.version >= 2 && command[5];

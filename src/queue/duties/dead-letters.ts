@@ -445,7 +445,9 @@ export class LetterMover {
       const answers = await Promise.all(
         targets.map(([{ session }, ids]) =>
           session.submit<'move'>(
-            ['move', ids, encoded.envelope, tag, needsQueue, withinLimits],
+            letter.queue.isJobQueue
+              ? ['move', ids, encoded.envelope, tag, needsQueue, withinLimits, true]
+              : ['move', ids, encoded.envelope, tag, needsQueue, withinLimits],
             session.sendChunks(encoded),
           ),
         ),

@@ -75,9 +75,11 @@ const HANDLERS: { readonly [Name in Exclude<CommandName, 'worker'>]: Handler<Nam
       return publication && state.enqueue({ ...publication, id: '', producer: '' }, entry.time, true) ? ticket : 0;
     });
   },
-  move: (shard, [, queues, envelope, letter, needsQueue, withinLimits], session, entry) => {
+  move: (shard, [, queues, envelope, letter, needsQueue, withinLimits, isJob], session, entry) => {
     const publication = publicationOf(session, queues, envelope, entry);
     if (publication === undefined) return false;
+    for (const id of isJob && follows(shard.level, 'job-queues') ? queues : [])
+      if (shard.queues.has(id)) shard.markAsJobQueue(shard.queues.get(id)!);
     const isUnroutable = needsQueue && !queues.some((id) => shard.queues.has(id));
     if (isUnroutable && follows(shard.level, 'moves-need-a-queue')) return 'UNKNOWN_QUEUE';
     const isLimited = withinLimits === true && follows(shard.level, 'moves-within-limits');

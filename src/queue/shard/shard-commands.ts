@@ -145,7 +145,7 @@ export interface ShardCommands {
   /**
    * Publishes a dead letter from a shard's outbox, exactly once. With `needsQueue`, it is refused if all of the queues
    * have been deleted. With `withinLimits`, a full queue does not take it; with both, one full queue makes all of them
-   * refuse it.
+   * refuse it. With `isJob` it comes from a job queue, and marks its targets, so that a full one drops nothing for it.
    */
   move(
     queues: readonly number[],
@@ -153,6 +153,7 @@ export interface ShardCommands {
     letter: LetterTag,
     needsQueue?: boolean,
     withinLimits?: boolean,
+    isJob?: true,
   ): boolean | 'UNKNOWN_QUEUE' | 'QUEUE_FULL';
   /** Records that a message of this producer was refused before it reached the log, so that its retry is stored. */
   refuse(queues: readonly number[], producer: string, sequence: number): void;

@@ -349,6 +349,8 @@ export class ShardState implements QueueHost {
     if (!isRevising(state, settings)) return false;
     const changesLimits = follows(this.level, 'limits-revised') && mayHoldJobs(state.declared);
     const limits = changesLimits && { ...optionallyRevised(state.revision ?? {}), ...optionallyRevised(settings) };
+    // A program declares before its first job, and a new limit must not drop the jobs that are waiting.
+    if (limits && Object.keys(limits).length > 0) this.markAsJobQueue(state);
     state.revise({ ...revisionOf(settings), ...limits });
     this.#retarget(state);
     return true;
