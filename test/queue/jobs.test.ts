@@ -1,6 +1,7 @@
 /** The defaults of job queues, which are the same in a folder, from a client and on a node. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, test, vi } from 'vitest';
+import { deniedSourceOf } from '../../src/exchange/routing/queue-rights.js';
 import { eventually } from '../cluster/harness.js';
 import { FORMS, openForm } from './forms.js';
 
@@ -173,4 +174,20 @@ test('a revision that adds a limit drops nothing from a queue that is not marked
   const { queue } = await queues.declare('mail');
   for (const body of 'abc') await queues.publish([queue], { body });
   expect((await queues.declare('mail', { revision: 1, maxLength: 1 })).stats).toMatchObject({ ready: 3 });
+});
+
+test("a rule that denies a queue's jobs denies its failed ones to the listeners' readers too", async () => {
+  const { queues } = await openForm('node');
+  await queues.declare('payroll');
+  await queues.work('payroll', (job) => job.reject());
+  await queues.publish('payroll', { body: 'secret' });
+  const failed = await vi.waitUntil(() => queues.topology.queue('payroll/failed'), 30_000);
+  const deniedOn = (denied: string) => ({
+    denialsOf:
+      () =>
+      ({ name }) =>
+        name === denied,
+  });
+  expect(deniedSourceOf(deniedOn('payroll'), queues.topology, failed)).toEqual({ type: 'queue', name: 'payroll' });
+  expect(deniedSourceOf(deniedOn('other'), queues.topology, failed)).toBeUndefined();
 });

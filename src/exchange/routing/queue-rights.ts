@@ -11,6 +11,7 @@
  * To consume, a client must also not be denied `consume` on an exchange that is bound to the queue. The reader is refused, and the
  * binding keeps working, so that no rule makes the queue's other readers miss a message.
  */
+import { sourceOf } from '../../queue/contract/job-queues.js';
 import type { Operation, Resource } from '../../main.js';
 import type { Queue, Topology } from '../../queue/main.js';
 import { deniedTargetsOf, type Requester, type Right, requireRights } from '../../queue/contract/rights.js';
@@ -37,12 +38,13 @@ export function authorizeReader(reader: Requester, topology: Topology, queue: Qu
   if (source !== undefined) requireRights(reader, [['consume', source, true]]);
 }
 
-/** An exchange that is bound to the queue, and on which a rule denies the client `consume`. */
+/** A source of the queue on which a rule denies the client `consume`: a bound exchange, or the queue whose failed jobs it has. */
 export function deniedSourceOf(access: Requester['access'], topology: Topology, queue: Queue): Resource | undefined {
   const isDenied = deniedTargetsOf(access, 'consume');
-  return (
-    isDenied && Array.from(sourcesOf(topology, queue), (name) => ({ type: 'exchange', name }) as const).find(isDenied)
-  );
+  if (isDenied === undefined) return undefined;
+  const exchanges = Array.from(sourcesOf(topology, queue), (name): Resource => ({ type: 'exchange', name }));
+  const jobs = sourceOf(queue);
+  return (jobs === undefined ? exchanges : [...exchanges, { type: 'queue', name: jobs } as const]).find(isDenied);
 }
 
 /** Checks a message whose sender has named its queues. */
