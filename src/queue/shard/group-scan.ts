@@ -7,7 +7,7 @@
  * - Every group that has a list and is not blocked is in the heap. A group in the heap may have become blocked.
  */
 import { Heap, type HeapItem } from './heap.js';
-import type { MessageList } from './message-list.js';
+import { firstNot, type MessageList } from './message-list.js';
 import type { MessageRef } from './message-ref.js';
 
 const BYTES = { scan: 400, group: 200, seq: 12 };
@@ -95,7 +95,7 @@ export class GroupScan {
     } else if (start > 0 && seq <= seqs[start]!) {
       seqs[--skipped.start] = seq;
     } else {
-      const at = seqs.findIndex((each, i) => i >= start && each > seq);
+      const at = firstNot(seqs, (each) => each <= seq, start);
       seqs.splice(at, 0, seq);
     }
   }

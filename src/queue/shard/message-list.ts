@@ -235,9 +235,9 @@ function isAfter(message: Pick<MessageRef, 'due' | 'seq'>, due: number, seq: num
   return message.due > due || (message.due === due && message.seq > seq);
 }
 
-/** Binary search for the first item for which `holds` is false. It must be true for a prefix of the items. */
-export function firstNot<T>(items: readonly T[], holds: (item: T) => boolean): number {
-  let low = 0;
+/** Binary search for the first item for which `holds` is false. It must be true for a prefix of the items from `start` on. */
+export function firstNot<T>(items: readonly T[], holds: (item: T) => boolean, start = 0): number {
+  let low = start;
   for (let high = items.length; low < high; ) {
     const middle = (low + high) >> 1;
     if (holds(items[middle]!)) low = middle + 1;
