@@ -81,8 +81,8 @@ test.each([
     const { queues } = await cluster.queueClient({ requestTimeoutMs: 5000 });
     await queues.declare('jobs');
     const engine = cluster.engine(1);
-    const store = engine.publish.bind(engine);
-    using publish = vi.spyOn(engine, 'publish').mockRejectedValue(new VarveError('OVERLOADED', 'out of memory'));
+    const store = engine.publishAs.bind(engine);
+    using publish = vi.spyOn(engine, 'publishAs').mockRejectedValue(new VarveError('OVERLOADED', 'out of memory'));
     for (let i = 0; i < stored; i++) publish.mockImplementationOnce(store);
 
     const codes = await Promise.all(
@@ -98,9 +98,9 @@ test('DISK_FULL after a part of a batch is stored does not pass for a refusal', 
     const { queues } = await cluster.queueClient();
     await queues.declare('jobs');
     const engine = cluster.engine(1);
-    const store = engine.publish.bind(engine);
+    const store = engine.publishAs.bind(engine);
     using _ = vi
-      .spyOn(engine, 'publish')
+      .spyOn(engine, 'publishAs')
       .mockRejectedValue(new VarveError('DISK_FULL', 'no space left'))
       .mockImplementationOnce(store);
 
@@ -114,7 +114,7 @@ test('a node of level 12 does not say what it has stored, so its refusals leave 
     async (cluster) => {
       const { queues } = await cluster.queueClient({ requestTimeoutMs: 5000 });
       await queues.declare('jobs');
-      using _ = vi.spyOn(cluster.engine(1), 'publish').mockRejectedValue(new VarveError('OVERLOADED', 'out of memory'));
+      using _ = vi.spyOn(cluster.engine(1), 'publishAs').mockRejectedValue(new VarveError('OVERLOADED', 'out of memory'));
       await expect(queues.publish('jobs', { body: 'job' })).rejects.toMatchObject({ code: 'OUTCOME_UNKNOWN' });
     },
     { featureLevel: 12 },

@@ -31,8 +31,8 @@ const TYPESCRIPT = {
   machines: reference('machines')[0],
   'host-process': reference('host-process')[0],
   queues: queues[0],
-  'queues-tasks': queues.slice(1, -1).join('\n'),
-  'queues-on-a-node': queues.at(-1),
+  'queues-tasks': queues.slice(1).join('\n'),
+  'queues-on-a-node': reference('queue-engine')[0],
   clients: withTasks(reference('clients')),
   durability: reference('durability')[0],
   ...Object.fromEntries(

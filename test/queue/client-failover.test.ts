@@ -55,8 +55,8 @@ test('a batch is sent again if its node stores the first half, and fails the res
     await queues.declare('jobs');
     const bodies = Array.from({ length: 20 }, (_, i) => `job ${i}`);
     const engine = cluster.engine(1);
-    const store = engine.publish.bind(engine);
-    using publish = vi.spyOn(engine, 'publish');
+    const store = engine.publishAs.bind(engine);
+    using publish = vi.spyOn(engine, 'publishAs');
     for (let i = 0; i < 10; i++) publish.mockImplementationOnce(store);
     for (let i = 0; i < 10; i++) publish.mockRejectedValueOnce(new VarveError('DISK_FAILED', 'fsync failed'));
 

@@ -224,7 +224,7 @@ test('a transaction over two shards is applied whole or not at all', async () =>
 test('topology entries are deleted with the objects that they refer to, and a change resolves only once every node has it', async () => {
   const owner = engine.owner();
   const { queue } = await engine.declare('owned', {}, owner);
-  expect(await engines[1]!.declare('owned', { ttlMs: 1 })).toMatchObject({ isNew: false, queue: { owner: owner.id } });
+  expect(await engines[1]!.declare('owned')).toMatchObject({ isNew: false, queue: { owner: owner.id } });
   const seen: string[] = [];
   await engines[2]!.topology.whenCurrent();
   const stop = engines[2]!.topology.watch((change) => {
