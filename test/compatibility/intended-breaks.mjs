@@ -42,5 +42,6 @@ export const INTENDED_BREAKS = {
   '`Job`': ['Job', 'ListedMessage', 'QueuedMessage', 'QueueOwner', 'Topology'].map(
     (name) => `type queue:${name}{} requires`,
   ),
+  '`Queues`': ['type queue:Queues{} requires'],
   '`Log`': ['type Store.openLog()<>{} requires'],
 };
