@@ -44,12 +44,12 @@ test('commands that are repeated after time-outs, and rival projectors, count ea
         while (await attempt().catch(({ code }) => failures.add(code))) await cluster.sleep(10);
       }
     });
-    // Slow disks make appends commit after their callers have given up.
+    // Slow disks make appends commit after their callers have given up. An attempt gets at least a second.
     for (let i = 0; i < 5; i++) {
       await cluster.sleep(100);
       const speeds = cluster.nodes.map(({ machine }) => machine.disk);
-      for (const { machine } of cluster.nodes) machine.disk = { ...machine.disk, syncMinMs: 700 };
-      await cluster.sleep(700);
+      for (const { machine } of cluster.nodes) machine.disk = { ...machine.disk, syncMinMs: 1500 };
+      await cluster.sleep(1500);
       for (const [n, { machine }] of cluster.nodes.entries()) machine.disk = speeds[n];
       await cluster.sleep(700);
     }
