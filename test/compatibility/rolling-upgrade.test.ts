@@ -371,7 +371,10 @@ test(
     onTestFinished(() => admin.close());
     const eventually = (check) => vi.waitFor(check, { timeout: 100_000, interval: 300 });
     const succeeds = (...args: string[]) =>
-      eventually(async () => expect(await runVarve(...args, '--broker', brokers.join())).toMatchObject({ code: 0 }));
+      eventually(async () => {
+        const result = await runVarve(...args, '--broker', brokers.join());
+        expect(result, [args.join(' '), ...nodes.problems].join('\n')).toMatchObject({ code: 0 });
+      });
     await Promise.all(IDS.map((id) => nodes.start(id, release, ...held)));
     await eventually(() => admin.createTopic('kept', { replicas: 3 }));
     await produce({ varve, brokers }, 'kept', [{ value: 'kept' }]);
