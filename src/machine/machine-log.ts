@@ -6,7 +6,10 @@ import { VarveError } from '../errors/errors.js';
 import type { Downtime, Log } from '../log/log.js';
 
 /** The read-only interface to a log's committed records. */
-export type CommittedLog = Pick<Log, 'start' | 'highWatermark' | 'viewsFrom' | 'verifiesFrom' | 'warm' | 'suspect' | 'fileOf'>;
+export type CommittedLog = Pick<
+  Log,
+  'start' | 'highWatermark' | 'viewsFrom' | 'verifiesFrom' | 'warm' | 'suspect' | 'fileOf'
+>;
 
 export interface MachineLog {
   /** The topic and partition, for error messages. */

@@ -288,7 +288,8 @@ describe('a corrupted job on a single node', () => {
 
   const DYING = { settings: { deadLetter: { queue: 'dead' } } };
   /** Makes dead letters of all three jobs, which reads none of them. */
-  const expire = (queues) => queues.adjust(({ name }) => (name === 'old' ? { maxLength: 0, overflow: 'drop-head' } : undefined));
+  const expire = (queues) =>
+    queues.adjust(({ name }) => (name === 'old' ? { maxLength: 0, overflow: 'drop-head' } : undefined));
 
   test('waits apart as a dead letter, while the others are moved, and a purge removes it', () =>
     withCorruptedJob(async ({ queues, failures, expectReport }) => {

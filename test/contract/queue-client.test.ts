@@ -114,7 +114,9 @@ test('a node of level 12 does not say what it has stored, so its refusals leave 
     async (cluster) => {
       const { queues } = await cluster.queueClient({ requestTimeoutMs: 5000 });
       await queues.declare('jobs');
-      using _ = vi.spyOn(cluster.engine(1), 'publishAs').mockRejectedValue(new VarveError('OVERLOADED', 'out of memory'));
+      using _ = vi
+        .spyOn(cluster.engine(1), 'publishAs')
+        .mockRejectedValue(new VarveError('OVERLOADED', 'out of memory'));
       await expect(queues.publish('jobs', { body: 'job' })).rejects.toMatchObject({ code: 'OUTCOME_UNKNOWN' });
     },
     { featureLevel: 12 },

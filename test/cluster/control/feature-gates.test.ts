@@ -10,8 +10,8 @@ function makeNew(table: object, name: string): void {
   const before = table[name];
   table[name] = Object.keys(FEATURES).find((feature) => FEATURES[feature] === FEATURE_LEVEL);
   onTestFinished(() => {
-table[name] = before;
-});
+    table[name] = before;
+  });
 }
 
 const refusal = (text: string) => ({ code: 'UNSUPPORTED_VERSION', message: expect.stringContaining(text) });
