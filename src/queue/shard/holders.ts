@@ -1,4 +1,4 @@
-/** Who holds a queue's messages: its consumers, and their unsettled deliveries. */
+/** The holders of a queue's messages: its consumers, and their unsettled deliveries. */
 import { type LogTime, logTime } from '../../conventions/log-time.js';
 import type { RemoteClient } from '../contract/types.js';
 import type { MessageRef } from './message-ref.js';
