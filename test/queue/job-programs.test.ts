@@ -41,7 +41,7 @@ class Model {
     this.running = this.running.filter((each) => each !== job);
     job.state = outcome === 'requeue' ? 'put back' : 'ready';
     const hasFailed = outcome === 'reject' || (outcome === 'throw' && ++job.failures === SETTINGS.maxDeliveries);
-    if (hasFailed) this.failed.push(job.message);
+    if (hasFailed) this.failed = [...this.failed, job.message].sort((a, b) => b.priority - a.priority);
     if (hasFailed || outcome === 'return') this.remove(job);
   }
 
