@@ -186,12 +186,12 @@ export class KeyIndex extends KeyView {
 
   /** @returns the row that was replaced */
   set(key: string, row: Row): Row | undefined {
-    const { value, revision, expiresAt } = row;
+    const { value, expiresAt } = row;
     const pair = this.pages.getPairOrNextLower(key)!;
     const page = this.#writable(pair[0], pair[1]);
     const spot = page.find(key);
     const old = spot.isFound ? this.#forget(key, this.resolved(key, page.rowAt(spot))) : undefined;
-    page.put(spot, key, isLarge(value) ? { value: LARGE, revision, expiresAt } : (row as PageRow<Place>));
+    page.put(spot, key, isLarge(value) ? { ...row, value: LARGE } : (row as PageRow<Place>));
     if (isLarge(value)) this.#addLarge(key, value);
     if (expiresAt > 0) this.#expiries.set({ at: expiresAt, key }, undefined);
     this.memoryBytes += memoryOf(key.length, expiresAt > 0);

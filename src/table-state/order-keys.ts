@@ -30,11 +30,15 @@ const COUNT_DIGITS = 3;
 /** The keys of the orders of all sets. */
 export const ALL_LINKS: Range = [bytesOf(ORDER_ROOT), bytesOf('\0\x80'), false, Number.MAX_SAFE_INTEGER];
 
-export interface Link {
-  /** The position of the last of its records. */
+/** A position, and the order that it refers to. */
+export interface OrderPoint {
   readonly position: number;
   readonly orderId: number;
-  /** The remaining fields are 0 in a mark. */
+}
+
+/** Its position is that of the last of its records. */
+export interface Link extends OrderPoint {
+  /** This and the following fields are 0 in a mark. */
   readonly streamId: number;
   readonly count: number;
   /** The number of the last of its records in their stream. */

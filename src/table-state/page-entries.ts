@@ -5,12 +5,14 @@
  *    `----------------------- header ----------------------'        `------------------- row, in varints ----------------'
  *
  * A key is the first `shared bytes` of the key before it, and its suffix. These two counts are u8, or big-endian u24 with the flag `WIDE`.
- * A row has its last field only with the flag `EXPIRES`.
+ * A row has its last field only with the flag `EXPIRES`. If it has bytes left after that, they are a stream record's position in its
+ * set's order, and that order's id.
  *
  * Invariant: an entry shares all the bytes that it has in common with the key before it, so the first of a page shares none.
  */
 import { invariant } from '../errors/errors.js';
 import { sizeOfVarint, VarintReader, writeVarint } from '../record/varint.js';
+import type { OrderPoint } from './order-keys.js';
 import { lengthOf, offsetOf, type Place, positionOf } from './table-calls.js';
 
 const WIDE = 0x80;
@@ -25,6 +27,8 @@ export interface Row<Value> {
   readonly revision: number;
   /** 0 if the key does not expire. */
   readonly expiresAt: number;
+  /** Only a record that an append gave to an ordered set has this. */
+  readonly point?: OrderPoint | undefined;
 }
 
 /** Where a key is in a page, or would be inserted. It is valid until the page changes. */
@@ -169,17 +173,18 @@ function expires(bytes: Buffer, at: number): boolean {
 
 export function rowAt(bytes: Buffer, at: number): Row<Place> {
   const reader = rowReader(bytes, at);
-  return {
-    value: [reader.next(), reader.next(), reader.next()],
-    revision: reader.next(),
-    expiresAt: expires(bytes, at) ? reader.next() : 0,
-  };
+  const value: Place = [reader.next(), reader.next(), reader.next()];
+  const revision = reader.next();
+  const expiresAt = expires(bytes, at) ? reader.next() : 0;
+  if (reader.pos === reader.limit) return { value, revision, expiresAt };
+  return { value, revision, expiresAt, point: { position: reader.next(), orderId: reader.next() } };
 }
 
 /** The part of a header's first byte that describes this row. */
-export function rowTagOf({ value, revision, expiresAt }: Row<Place>): number {
+export function rowTagOf({ value, revision, expiresAt, point }: Row<Place>): number {
   const placeBytes = sizeOfVarint(offsetOf(value)) + sizeOfVarint(positionOf(value)) + sizeOfVarint(lengthOf(value));
-  return placeBytes + sizeOfVarint(revision) + (expiresAt > 0 ? EXPIRES + sizeOfVarint(expiresAt) : 0);
+  const pointBytes = point === undefined ? 0 : sizeOfVarint(point.position) + sizeOfVarint(point.orderId);
+  return placeBytes + sizeOfVarint(revision) + pointBytes + (expiresAt > 0 ? EXPIRES + sizeOfVarint(expiresAt) : 0);
 }
 
 export function rowTagAt(bytes: Buffer, at: number): number {
@@ -213,12 +218,13 @@ export function writeText(bytes: Buffer, at: number, text: string, from = 0): nu
 }
 
 /** @returns the end of the row */
-export function writeRow(bytes: Buffer, at: number, { value, revision, expiresAt }: Row<Place>): number {
+export function writeRow(bytes: Buffer, at: number, { value, revision, expiresAt, point }: Row<Place>): number {
   let end = writeVarint(bytes, at, offsetOf(value));
   end = writeVarint(bytes, end, positionOf(value));
   end = writeVarint(bytes, end, lengthOf(value));
   end = writeVarint(bytes, end, revision);
-  return expiresAt > 0 ? writeVarint(bytes, end, expiresAt) : end;
+  if (expiresAt > 0) end = writeVarint(bytes, end, expiresAt);
+  return point === undefined ? end : writeVarint(bytes, writeVarint(bytes, end, point.position), point.orderId);
 }
 
 function rowReader(bytes: Buffer, at: number): VarintReader {

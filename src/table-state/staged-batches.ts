@@ -4,6 +4,7 @@
  */
 import { PIECE_BYTES } from './key-index.js';
 import { bytesOf, keyOf } from './key-map.js';
+import type { OrderPoint } from './order-keys.js';
 import { isLarge, type Location, lengthOf, MAX_BATCH, type Piece, placesOf } from './table-calls.js';
 import type { ValueSpace } from './value-space.js';
 
@@ -20,6 +21,8 @@ export interface Write {
   readonly value: Location | null;
   /** 0 for a key that does not expire. */
   readonly ttlMs: number;
+  /** Only appends set this, and they are never staged. */
+  readonly point?: OrderPoint | undefined;
 }
 
 type StoredWrite = readonly [key: Buffer, value: Location | null, ttlMs: number];

@@ -1,10 +1,11 @@
 /** Turns the calls that change streams into writes of ordinary keys. It reads the index, and changes nothing. */
 import type { KeyView } from './key-index.js';
 import { bytesOf, keyOf } from './key-map.js';
-import { type Link, lastLinkOf, linkKeyOf, orderBaseOf } from './order-keys.js';
+import { lastLinkOf, linkKeyOf, type OrderPoint, orderBaseOf } from './order-keys.js';
 import type { Write } from './staged-batches.js';
 import { baseOf, boundOf, NO_TAIL, streamKeyOf, type Tail, tailOf } from './stream-keys.js';
-import type { AppendCall, Item, Place, Range, TrimCall } from './table-calls.js';
+import { type AppendCall, type Item, itemOf, type Place, type Range, type TrimCall } from './table-calls.js';
+import { follows, replayLevel } from './table-rules.js';
 
 /** The last key of the stream, or of its set's order, is malformed, so its next number is unknown. */
 export type Malformed = 'malformed stream';
@@ -19,21 +20,22 @@ export interface AppendPlan {
 
 /**
  * Plans the writes of an append, giving each record its stream's next number, and in an ordered set the next position.
- * @param hasOrders whether the rule 'appends-linked' holds
+ * @param version of the table, at the append's entry
  * @returns 'conflict' if a stream is not as expected
  */
 export function planAppend(
   view: KeyView,
   [, , , set, newId, appends, isOrdered]: AppendCall,
   placeOf: (value: Buffer) => Place,
-  hasOrders: boolean,
+  version: number,
 ): AppendPlan | 'conflict' | Malformed {
+  const hasOrders = follows(replayLevel(version), 'appends-linked');
+  const hasPoints = follows(replayLevel(version), 'records-positioned');
   const prefix = keyOf(set);
   const orderBase = orderBaseOf(prefix);
   const lastLink = hasOrders ? lastLinkOf(view, orderBase) : undefined;
   if (lastLink === 'malformed') return 'malformed stream';
-  let order: Pick<Link, 'position' | 'orderId'> | undefined =
-    lastLink ?? (isOrdered && { position: 0, orderId: newId });
+  let order: OrderPoint | undefined = lastLink ?? (isOrdered && { position: 0, orderId: newId });
   const tails = new Map<string, Tail>();
   const writes: Write[] = [];
   const ends: Item<never>[] = [];
@@ -44,10 +46,13 @@ export function planAppend(
     if (old === undefined) return 'malformed stream';
     if ((expectedLast ?? old.number) !== old.number || (expectedId ?? old.streamId) !== old.streamId) return 'conflict';
     let tail = old;
+    let point: OrderPoint | undefined;
     for (const value of values) {
       const next = { key: '', number: tail.number + 1, streamId: old.streamId || newId, isMark: false };
       next.key = streamKeyOf(base, next);
-      writes.push({ key: next.key, value: placeOf(value), ttlMs: 0 });
+      order &&= { position: order.position + 1, orderId: order.orderId };
+      if (hasPoints) point = order;
+      writes.push({ key: next.key, value: placeOf(value), ttlMs: 0, point });
       keyBytes += next.key.length;
       tail = next;
     }
@@ -55,14 +60,12 @@ export function planAppend(
     // deletion of the stream.
     if (old.isMark && tail !== old) writes.push({ key: old.key, value: null, ttlMs: 0 });
     if (order !== undefined && values.length > 0) {
-      const count = values.length;
-      order = { position: order.position + count, orderId: order.orderId };
-      const key = linkKeyOf(orderBase, { ...order, streamId: tail.streamId, count, last: tail.number });
+      const key = linkKeyOf(orderBase, { ...order, streamId: tail.streamId, count: values.length, last: tail.number });
       writes.push({ key, value: placeOf(stream), ttlMs: 0 });
       keyBytes += key.length;
     }
     tails.set(base, tail);
-    ends.push([null, null, tail.number, tail.streamId]);
+    ends.push(itemOf<never>(null, null, tail.number, tail.streamId, point));
   }
   return { writes, ends, keyBytes };
 }

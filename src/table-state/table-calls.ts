@@ -7,6 +7,7 @@ import { type ErrorCode, VarveError } from '../errors/errors.js';
 import type { SessionKey } from '../machine/machine-record.js';
 import { unpack } from '../machine/values.js';
 import { isPlainMsgpack } from '../input/plain-msgpack.js';
+import type { OrderPoint } from './order-keys.js';
 import { MAX_NUMBER_BYTES, MAX_STREAM_ID } from './stream-keys.js';
 
 /** The machine version from which batches can be staged, and `clear` is atomic. */
@@ -64,8 +65,8 @@ export type Append = readonly [
 ];
 /**
  * A `write` that also appends to streams (stream-keys.ts). Those that it creates get `newId`. Its result has an item for each `Append`, with
- * the stream's last number in place of the revision, and its id in place of the expiry. With `isOrdered`, a set that has no order
- * (order-keys.ts) gets one, whose id is `newId` too.
+ * the stream's last number in place of the revision, its id in place of the expiry, and the position of the last new record. With
+ * `isOrdered`, a set that has no order (order-keys.ts) gets one, whose id is `newId` too.
  */
 export type AppendCall = readonly [
   'append',
@@ -171,8 +172,15 @@ export interface LargeValue {
 export type Location = Place | LargeValue;
 /** A value in a reply. */
 export type Sent = Buffer | LargeValue;
-/** A key that was read. `revision` is 0 if it is absent, and `expiresAt` if it does not expire. */
-export type Item<Value = Buffer> = [key: Buffer | null, value: Value | null, revision: number, expiresAt: number];
+/** A key that was read. `revision` is 0 if it is absent, and `expiresAt` if it does not expire. The last two fields are its row's point. */
+export type Item<Value = Buffer> = [
+  key: Buffer | null,
+  value: Value | null,
+  revision: number,
+  expiresAt: number,
+  position?: number,
+  orderId?: number,
+];
 
 /**
  * The result of a call. `number` is the table's revision; for a write whose conditions failed, 0; for `clear`, its first page's keys.
@@ -194,6 +202,18 @@ export const lengthOf = (place: Place): number => place[2];
 /** Orders places as they occur in the log. */
 export function comparePlaces(a: Place, b: Place): number {
   return offsetOf(a) - offsetOf(b) || positionOf(a) - positionOf(b);
+}
+
+export function itemOf<Value>(
+  key: Buffer | null,
+  value: Value | null,
+  revision: number,
+  expiresAt: number,
+  point: OrderPoint | undefined,
+): Item<Value> {
+  return point === undefined
+    ? [key, value, revision, expiresAt]
+    : [key, value, revision, expiresAt, point.position, point.orderId];
 }
 
 /** The items of a result; none for a refusal. */

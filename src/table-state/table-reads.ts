@@ -1,7 +1,16 @@
 /** Reads a page of keys, from the present index or a pinned one. Reads return locations, which the leader turns into bytes. */
 import type { KeyView, Row } from './key-index.js';
 import { keyOf } from './key-map.js';
-import { type Item, isLarge, type Location, lengthOf, PAGE_KEYS, type Read, type Result } from './table-calls.js';
+import {
+  type Item,
+  isLarge,
+  itemOf,
+  type Location,
+  lengthOf,
+  PAGE_KEYS,
+  type Read,
+  type Result,
+} from './table-calls.js';
 
 /** A call, a request and a round of expiry each stop after this much work. */
 export const WORK = 1024 * 1024;
@@ -21,7 +30,7 @@ export function readPage(view: KeyView, revision: number, read: Read): { result:
   const add = (key: Buffer | null, row: Row | undefined): boolean => {
     if (work >= WORK) return false;
     const value = withValues && row !== undefined ? row.value : null;
-    items.push([key, value, row?.revision ?? 0, row?.expiresAt ?? 0]);
+    items.push(itemOf(key, value, row?.revision ?? 0, row?.expiresAt ?? 0, row?.point));
     work += workOf(key?.length ?? 0, value);
     return true;
   };

@@ -11,6 +11,8 @@
  * From version 3 on, calls number and trim the records of streams (stream-writes.ts).
  *
  * From version 4 on, appends to an ordered set write links (order-keys.ts), and a purge can make the state forget its past.
+ *
+ * From version 5 on, the index keeps the position of each record that is appended to such a set.
  */
 
 import type { Feature } from '../conventions/features.js';
@@ -341,8 +343,7 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
     this.#work += TOUCH_WORK * (operations.length + conditions.length);
     for (const [, values] of appends) this.#work += TOUCH_WORK * (1 + values.length);
     if (!this.#allHold(conditions)) return CONDITION_FAILED;
-    const hasOrders = follows(replayLevel(entry.version), 'appends-linked');
-    const plan = planAppend(this.index, call, (value) => placeOf(value, entry), hasOrders);
+    const plan = planAppend(this.index, call, (value) => placeOf(value, entry), entry.version);
     if (typeof plan === 'string') return plan === 'conflict' ? CONDITION_FAILED : plan;
     this.#work += plan.keyBytes;
     const writes = writesOf(operations, entry).concat(plan.writes);
@@ -455,11 +456,11 @@ export class TableState extends SlicedMachine implements PartedStateMachine<Tabl
   /** @param writes their values are already counted in `space` */
   #applyWrites(writes: readonly Write[], time: number): void {
     const { revision } = this;
-    for (const { key, value, ttlMs } of writes) {
+    for (const { key, value, ttlMs, point } of writes) {
       if (value === null) {
         this.#delete(key);
       } else {
-        const old = this.index.set(key, { value, revision, expiresAt: ttlMs > 0 ? time + ttlMs : 0 });
+        const old = this.index.set(key, { value, revision, expiresAt: ttlMs > 0 ? time + ttlMs : 0, point });
         if (old !== undefined) this.space.remove(key, old.value);
         this.#changes.push(changeOf(key, revision, value));
       }

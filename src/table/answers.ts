@@ -1,5 +1,6 @@
 /** Decodes the leader's results for the rest of the handle, and fetches the values that are too large for a reply. */
 import { VarveError } from '../errors/errors.js';
+import type { OrderPoint } from '../table-state/order-keys.js';
 import {
   type Item,
   isLarge,
@@ -20,6 +21,8 @@ export interface Found {
   readonly revision: number;
   /** 0 if the key does not expire. */
   readonly expiresAt: number;
+  /** Where the key's record is in the order of its set of streams, if the table knows. */
+  readonly point?: OrderPoint | undefined;
 }
 
 /** A decoded `Result`. */
@@ -34,9 +37,10 @@ export interface Answer {
 /** @returns undefined if a large value must be fetched first */
 export function answerOf([revision, isPartial, items]: Result<Sent>): Answer | undefined {
   const found: Found[] = [];
-  for (const [key, value, revision, expiresAt] of items) {
+  for (const [key, value, revision, expiresAt, position, orderId] of items) {
     if (value !== null && isLarge(value)) return undefined;
-    found.push({ key, value, revision, expiresAt });
+    const point = position === undefined ? undefined : { position, orderId: orderId! };
+    found.push({ key, value, revision, expiresAt, point });
   }
   return { revision, isPartial, found };
 }
@@ -48,10 +52,10 @@ export async function fetchAnswer(link: TableLink, result: Result<Sent> | Refusa
   if (answer !== undefined) return answer;
   const [revision, isPartial, items] = result;
   const whole: Item[] = [];
-  for (const [key, sent, ...times] of items) {
+  for (const [key, sent, ...rest] of items) {
     const value = sent !== null && isLarge(sent) ? await fetchValue(link, sent) : sent;
     if (value === 'lost') return value;
-    whole.push([key, value, ...times]);
+    whole.push([key, value, ...rest]);
   }
   return answerOf([revision, isPartial, whole])!;
 }

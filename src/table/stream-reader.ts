@@ -2,6 +2,7 @@
 import { VarveError } from '../errors/errors.js';
 import { shown } from '../errors/shown.js';
 import { bytesOf, keyOf } from '../table-state/key-map.js';
+import type { OrderPoint } from '../table-state/order-keys.js';
 import { boundOf, endOf, NO_TAIL, parseStreamKey, type StreamKey, type Tail } from '../table-state/stream-keys.js';
 import type { Range, Read } from '../table-state/table-calls.js';
 import type { Answer, Found } from './answers.js';
@@ -10,6 +11,7 @@ import type { PinnedReads } from './pinned-reads.js';
 
 export interface StoredRecord extends StreamKey {
   readonly value: Buffer;
+  readonly point: OrderPoint | undefined;
 }
 
 /** The records to read: at most `limit` of those between two numbers. */
@@ -76,10 +78,10 @@ export class StreamReader {
   }
 
   /** @throws VarveError INVALID_ARGUMENT */
-  parse({ key, value }: Found): StoredRecord {
+  parse({ key, value, point }: Found): StoredRecord {
     const parsed = parseStreamKey(key!, this.base.length);
     if (parsed !== undefined)
-      return { number: parsed.number, streamId: parsed.streamId, isMark: parsed.isMark, value: value! };
+      return { number: parsed.number, streamId: parsed.streamId, isMark: parsed.isMark, value: value!, point };
     const problem = `${this.name} has the key ${key!.toString('hex')} (hex), which no append has written`;
     throw new VarveError('INVALID_ARGUMENT', `${problem}: delete that key, or the stream`);
   }

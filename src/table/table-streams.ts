@@ -72,6 +72,13 @@ export interface StreamRecord<Value = string> {
   readonly value: Value;
   /** As in `StreamEnd`. */
   readonly streamId: number;
+  /**
+   * As in `OrderedRecord`. `read` and `readWithEnd` give it for a record that was appended to an ordered set from feature level 13 on, unless
+   * a dump or a salvage has copied the record since.
+   */
+  readonly position?: number;
+  /** The order that `position` refers to. */
+  readonly orderId?: number;
 }
 
 /** Settings of `TableStreams.read`. */
@@ -167,13 +174,14 @@ export class TableStreams<Value = string, TableKey = string, TableValue = Value>
 
   /**
    * Appends records to streams and applies the operations, all or nothing. A stream is created by its first record.
-   * @returns where each stream ends after its records; false if an expectation or a condition failed, and nothing was written
+   * @returns where each stream ends after its records, and in an ordered set the position of the last of them; false if an expectation or a
+   * condition failed, and nothing was written
    * @throws VarveError BATCH_TOO_LARGE; as a batch
    */
   async append(
     appends: readonly StreamAppend<Value>[],
     options: StreamAppendOptions<TableKey, TableValue> = {},
-  ): Promise<StreamEnd[] | false> {
+  ): Promise<(StreamEnd & Pick<StreamRecord, 'position' | 'orderId'>)[] | false> {
     if (!Array.isArray(appends)) throw invalid('appends', appends, 'an array of { stream, values }');
     checkOptionNames(options, ['conditions', 'operations']);
     const { conditions = [], operations = [] } = options as StreamAppendOptions<TableKey, TableValue>;
@@ -183,7 +191,9 @@ export class TableStreams<Value = string, TableKey = string, TableValue = Value>
       const call = ['append', plain, expected, this.#prefix, this.#lastId, encoded] as const;
       return send(queue, this.#host.isOrdered ? [...call, true] : call);
     });
-    return revision > 0 && found.map(({ revision: last, expiresAt: streamId }) => ({ last, streamId }));
+    return (
+      revision > 0 && found.map(({ revision: last, expiresAt: streamId, point }) => ({ last, streamId, ...point }))
+    );
   }
 
   /**
@@ -192,7 +202,7 @@ export class TableStreams<Value = string, TableKey = string, TableValue = Value>
    */
   async read(stream: string, options: StreamReadOptions = {}): Promise<StreamRecord<Value>[]> {
     const span = spanOf(options);
-    return (await this.#withReader(stream, (reader) => reader.read(span))).map((record) => this.#decode(record));
+    return (await this.#withReader(stream, (reader) => reader.read(span))).map((record) => this.#decodeRead(record));
   }
 
   /**
@@ -206,7 +216,7 @@ export class TableStreams<Value = string, TableKey = string, TableValue = Value>
   ): Promise<StreamEnd & { records: StreamRecord<Value>[] }> {
     const span = spanOf(options);
     const { records, tail } = await this.#withReader(stream, (reader) => reader.readWithTail(span));
-    return { records: records.map((record) => this.#decode(record)), last: tail.number, streamId: tail.streamId };
+    return { records: records.map((record) => this.#decodeRead(record)), last: tail.number, streamId: tail.streamId };
   }
 
   /**
@@ -359,6 +369,11 @@ export class TableStreams<Value = string, TableKey = string, TableValue = Value>
   /** The bytes are copied, since followers share them, and one kept value should not keep its whole reply. */
   #decode({ number, value, streamId }: StoredRecord): StreamRecord<Value> {
     return { number, value: this.#host.encoding.decode(Buffer.from(value)), streamId };
+  }
+
+  /** A follower gets no positions, since the changes that a watch reports have none. */
+  #decodeRead(record: StoredRecord): StreamRecord<Value> {
+    return Object.assign(this.#decode(record), record.point);
   }
 }
 

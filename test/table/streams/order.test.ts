@@ -1,6 +1,7 @@
 // The order of a set of streams, the listing of streams, and reading a stream with its end.
 import { randomUUID } from 'node:crypto';
 import { expect, test } from 'vitest';
+import { temporaryDirectory } from '../../temporary-directory.js';
 import { codeOf, keysOf, localTable, MIB } from '../tables.js';
 import { namesOf, numbersOf, take, to } from './streams.js';
 
@@ -22,6 +23,26 @@ test('records are read in the order of their appends from any position, without 
   await events.append([to('b', '')]);
   expect(brief(await events.readAll())).toEqual(['6 a3', '7 b1']);
   expect(brief(await events.readAll({ limit: 1 }))).toEqual(['6 a3']);
+});
+
+test('append and read give the positions that the order has, also after a purge and a reopening', async () => {
+  const directory = temporaryDirectory();
+  const table = localTable({ directory });
+  await table.streams('events').append([to('a', 'before the order')]);
+  const events = orderedOf(table);
+  const ends = await events.append([to('b', '', ''), to('c', '', ''), to('d'), to('a', ''), to('b', '')]);
+  expect(ends.map(({ position }) => position)).toEqual([2, 4, undefined, 5, 6]);
+  const all = await events.readAll();
+  expect(ends[0].orderId).toBe(all[0].orderId);
+  await table.purge();
+  await table.close();
+
+  const reopened = localTable({ directory }).streams('events');
+  const inOrder = (name) => all.filter(({ stream }) => stream === name).map(({ stream: _, ...record }) => record);
+  expect(await reopened.read('b')).toStrictEqual(inOrder('b'));
+  expect((await reopened.readWithEnd('c', { limit: 1, reverse: true })).records).toStrictEqual(inOrder('c').slice(1));
+  expect((await reopened.read('a')).map(({ position }) => position)).toEqual([undefined, 5]);
+  expect(await reopened.append([to('a', '')])).toMatchObject([{ last: 3, position: 7 }]);
 });
 
 test('a set that does not ask has only the keys of its records, and an order takes the appends of all handles from its start', async () => {
