@@ -39,7 +39,8 @@ export interface PartitionSettings {
   readonly minInSyncReplicas?: number;
   /**
    * The replication factor to grow to: the cluster adds replicas as nodes join, and never removes any. A topic that is created
-   * without `replicas` starts with as many of them as there are nodes. Default: none.
+   * without `replicas` starts with as many of them as there are nodes. Default: 3 for a partition that got one replica because the cluster
+   * had one node, and otherwise none.
    */
   readonly targetReplicas?: number;
   /**

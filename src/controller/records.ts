@@ -44,7 +44,7 @@ export interface TopicRecord {
   readonly isAltered: boolean;
   /** Properties that brokers store with the topic; absent if there are none. */
   readonly properties?: TopicProperties;
-  /** Set if the topic was created with a replication factor of 1 on purpose. Older snapshots lack it, so only health checks use it. */
+  /** Set if the topic was created with a replication factor of 1 on purpose, so it does not grow. Older snapshots lack it, so no command's outcome may depend on it. */
   readonly isUnreplicated?: true;
   /** A state machine has run on the topic, so it cannot have retention or compaction. */
   readonly holdsMachine?: true;
@@ -55,6 +55,12 @@ export interface TopicRecord {
    * write and delete only under this name. Empty after a restore or recovery, until the next leader chooses another.
    */
   readonly tierOwner?: string;
+}
+
+/** Whether a partition began with one voter only because the cluster had one node. */
+export function isSingleByDefault(topic: TopicRecord | undefined, partition: number): boolean {
+  if (topic === undefined || topic.isUnreplicated || topic.settings['targetReplicas'] !== undefined) return false;
+  return topic.partitions[partition]?.length === 1;
 }
 
 export interface NodeAddress {

@@ -19,8 +19,11 @@ export function reduceToOneNode(snapshot: Snapshot, self: Member, identity: stri
       );
     });
     const targetReplicas = Math.max(...counts);
+    // A topic that was moved down to one replica stays there, although all its partitions now begin with one voter.
+    const wasReduced = targetReplicas === 1 && topic.partitions.some((voters) => voters.length > 1);
     return {
       ...topic,
+      ...(wasReduced && { isUnreplicated: true }),
       // The restored cluster does not own the tiered objects, since the original cluster may still be running.
       ...(topic.tierOwner !== undefined && { tierOwner: '' }),
       partitions: topic.partitions.map(() => [[self.id, self.directory]]),

@@ -24,9 +24,17 @@ test('a repair runs at once and at its full rate, although 10,000 moves to its n
   const running = admit(tableOf(10_000).all, () => true);
   const rates = running.map((move) => [
     move.reason,
-    rateOf(move, { running, repairBytesPerSecond: 32 * MIB, producedPerSecond: 0 }),
+    rateOf(move, { running, isDefaultGrowth: () => false, repairBytesPerSecond: 32 * MIB, producedPerSecond: 0 }),
   ]);
   expect(rates).toEqual([['node-gone', 32 * MIB], ...Array(4).fill(['operator', MIB])]);
+});
+
+test('growth by default shares the rate of self-healing, and growth that was asked for has no limit', () => {
+  const moveOf = (topicId, reason) => ({ topicId, partition: 0, reason, receivers: [4], bytes: 100 * MIB });
+  const running = [moveOf('default', 'growth'), moveOf('asked', 'growth'), moveOf('other', 'new-node')];
+  const isDefaultGrowth = ({ topicId }) => topicId === 'default';
+  const facts = { running, isDefaultGrowth, repairBytesPerSecond: 32 * MIB, producedPerSecond: MIB };
+  expect(running.map((move) => rateOf(move, facts))).toEqual([18 * MIB, 0, 18 * MIB]);
 });
 
 test('a repair takes the room of the latest request', async () => {

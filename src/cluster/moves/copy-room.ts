@@ -9,7 +9,7 @@
  * Without a controller, the table lacks the requests or their sizes. The receiver then also counts the copies
  * that it has approved.
  */
-import { lackOfRoom, roomOn } from '../../controller/balance/room.js';
+import { AMPLE_FREE, lackOfRoom, roomOn } from '../../controller/balance/room.js';
 import { type Place, PRIORITIES, partitionKey } from '../../controller/moves.js';
 import { nodesOnDisk } from '../../controller/colocation.js';
 import { VarveError } from '../../errors/errors.js';
@@ -37,21 +37,27 @@ export class CopyRoom {
   }
 
   /** Why a copy does not fit on one of these nodes; empty if it fits on all. */
-  async lackOn(nodes: readonly NodeId[], copy: Copy): Promise<string> {
-    return (await this.obstacleOn(nodes, copy))?.message ?? '';
+  async lackOn(nodes: readonly NodeId[], copy: Copy, leavesAmple = false): Promise<string> {
+    return (await this.obstacleOn(nodes, copy, leavesAmple))?.message ?? '';
   }
 
-  /** The first of these nodes on which a copy does not fit. */
+  /**
+   * The first of these nodes on which a copy does not fit.
+   * @param leavesAmple whether the copy must leave `AMPLE_FREE` of each disk free
+   */
   async obstacleOn(
     nodes: readonly NodeId[],
     { topicId, partition, sizeBytes }: Copy,
+    leavesAmple = false,
   ): Promise<Extract<Obstacle, { kind: 'no-room' }> | undefined> {
     if (sizeBytes < CHECKED_BYTES) return undefined;
     const lacks = nodes.map(async (node) => {
-      if (node === this.#parts.self.id) return this.#lackHere({ topicId, partition, sizeBytes });
+      if (node === this.#parts.self.id) return this.#lackHere({ topicId, partition, sizeBytes }, leavesAmple);
       const link = this.#parts.links.get(node);
       if (link === undefined) return '';
-      const [lack] = await link.ask(FrameType.ReserveRoom, [topicId, partition, sizeBytes], ANSWER_MS).catch(() => []);
+      const [lack] = await link
+        .ask(FrameType.ReserveRoom, [topicId, partition, sizeBytes, leavesAmple], ANSWER_MS)
+        .catch(() => []);
       return typeof lack === 'string' ? lack : '';
     });
     const messages = await Promise.all(lacks);
@@ -69,16 +75,16 @@ export class CopyRoom {
   /** Answers a peer's request. @returns false for a frame of another type */
   onFrame({ type, header, correlationId }: Frame, connection: Connection): boolean {
     if (type !== FrameType.ReserveRoom) return false;
-    const [topicId, partition, sizeBytes] = unpackHeader(header);
+    const [topicId, partition, sizeBytes, leavesAmple] = unpackHeader(header);
     if (typeof topicId !== 'string' || typeof partition !== 'number' || typeof sizeBytes !== 'number')
       throw new VarveError('PROTOCOL_ERROR', 'malformed request for room');
-    this.#lackHere({ topicId, partition, sizeBytes })
+    this.#lackHere({ topicId, partition, sizeBytes }, leavesAmple === true)
       .then((lack) => connection.reply(FrameType.ReserveRoomReply, correlationId, [lack]))
       .catch(this.#parts.onFatal);
     return true;
   }
 
-  async #lackHere(copy: Copy): Promise<string> {
+  async #lackHere(copy: Copy, leavesAmple: boolean): Promise<string> {
     const { controller, environment, self, store } = this.#parts;
     const isCurrent = await catchUp(this.#parts);
     const disk = await store.freeSpace().catch(() => null);
@@ -87,7 +93,7 @@ export class CopyRoom {
     const incoming = controller.state.moves.all.filter(({ receivers }) => receivers.includes(self.id));
     const isInTable = isCurrent || incoming.some((move) => move.bytes && partitionKey(move) === key);
     this.#approved.delete(key);
-    let room = roomOn(disk) - (isInTable ? 0 : this.#approvedBytes(at));
+    let room = roomOn(disk, leavesAmple ? AMPLE_FREE : 0) - (isInTable ? 0 : this.#approvedBytes(at));
     for (const move of incoming) {
       if (move.topicId === copy.topicId && move.partition === copy.partition) break;
       if (!move.obstacle) room -= this.#owed(move, move.bytes);

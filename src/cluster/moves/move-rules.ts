@@ -1,11 +1,12 @@
 /** Decides what a partition's leader does about the moves that are wanted of it. Pure. */
 import type { ControllerState } from '../../controller/controller-state.js';
-import { DEFAULT_REPLICAS } from '../../controller/records.js';
-import { isHealing, isRepair, type Move } from '../../controller/moves.js';
+import { DEFAULT_REPLICAS, isSingleByDefault } from '../../controller/records.js';
+import { isHealing, isRepair, type Move, type NamedPlace, type Place } from '../../controller/moves.js';
 import type { Objection } from '../../controller/replica-set.js';
 import { invariant } from '../../errors/errors.js';
 import { includes } from '../../raft/membership.js';
 import type { Member } from '../../raft/types.js';
+import { supports } from '../../conventions/features.js';
 import { isInternalTopic } from '../../conventions/topic-name.js';
 
 export interface MoveFacts {
@@ -78,8 +79,16 @@ function membersOf({ to, directories }: Move, registered: readonly Member[]): Me
   }));
 }
 
-/** The replication factor that a topic grows to: 0 if it has no target, and 1 while its growth is suspended. */
-export function targetOf(state: ControllerState, { topic, topicId }: { topic: string; topicId: string }): number {
-  if (state.isGrowthSuspended(topicId)) return 1;
-  return isInternalTopic(topic) ? DEFAULT_REPLICAS : Number(state.topicOf(topicId)?.settings['targetReplicas'] ?? 0);
+/** The replication factor that a partition grows to: 0 if it has no target, and 1 while its topic's growth is suspended. */
+export function targetOf(state: ControllerState, log: NamedPlace): number {
+  if (state.isGrowthSuspended(log.topicId)) return 1;
+  if (isInternalTopic(log.topic) || growsByDefault(state, log)) return DEFAULT_REPLICAS;
+  return Number(state.topicOf(log.topicId)?.settings['targetReplicas'] ?? 0);
+}
+
+/** Whether a partition grows although nobody has asked for it. Such growth is paced, and leaves more of a disk free. */
+export function growsByDefault(state: ControllerState, place: Place): boolean {
+  return (
+    supports(state.begunLevel, 'default-growth') && isSingleByDefault(state.topicOf(place.topicId), place.partition)
+  );
 }

@@ -21,7 +21,7 @@ import type { MoveDescription } from '../healing.js';
 import type { Replica } from '../replica/replica.js';
 import { CopyRoom } from './copy-room.js';
 import { classifyPoll } from './move-polls.js';
-import { judge, type MoveFacts, targetOf } from './move-rules.js';
+import { growsByDefault, judge, type MoveFacts, targetOf } from './move-rules.js';
 import { type MoveProgress, type MoveStep, nextMoveStep } from './move-steps.js';
 import { describeObstacle, isDisconnection, isSameObstacle, type Obstacle } from './obstacle.js';
 import { catchUp, isBug, type MoveParts, Rounds, succeeds } from './parts.js';
@@ -340,7 +340,8 @@ export class Mover {
     const copy = this.#copies.get(replica)!;
     replica.learnerThrottle.set(this.#rateOf(replica, move, running, copy.checked));
     copy.checked = undefined;
-    const obstacle = await this.room.obstacleOn(idsOf(wanted.filter((member) => !includes(voters, member))), log);
+    const receivers = idsOf(wanted.filter((member) => !includes(voters, member)));
+    const obstacle = await this.room.obstacleOn(receivers, log, this.#isDefaultGrowth(move));
     // Without this, growth would undo the move, and a cluster could not shrink.
     const isResized = isManual(move) && wanted.length !== voters.length;
     const wantsSpareVoters = isResized && isInternalTopic(log.topic) && wanted.length > MAX_INTERNAL_VOTERS;
@@ -429,6 +430,10 @@ export class Mover {
     return this.#copies.get(replica)!;
   }
 
+  #isDefaultGrowth(move: Move): boolean {
+    return move.reason === 'growth' && growsByDefault(this.parts.controller.state, move);
+  }
+
   #rateOf({ log }: Replica, move: Move, running: readonly Move[], checked?: Copy['checked']): number {
     const { controller, environment, options, self, leaderOf } = this.parts;
     if (isInternalTopic(log.topic)) return move.bytesPerSecond ?? 0;
@@ -440,6 +445,7 @@ export class Mover {
       checked === undefined ? 0 : (1000 * (log.end - checked.end)) / (environment.monotonic() - checked.at);
     return rateOf(move, {
       running,
+      isDefaultGrowth: (other) => this.#isDefaultGrowth(other),
       repairBytesPerSecond: options.repairBytesPerSecond,
       sharersOf: (node) =>
         options.repairBytesPerSecond === DISK_RATES.repairBytesPerSecond

@@ -1,13 +1,13 @@
 /**
  * Asks the mover for more voters in the partitions that this node leads, until they have their target replication factor: 3 for the
- * internal logs, and the setting `targetReplicas` for a topic. It also brings the internal logs of a larger cluster to five voters
- * (internal-voters.ts).
+ * internal logs and for a partition that began with one voter for lack of nodes, or else the setting `targetReplicas`. It also brings the
+ * internal logs of a larger cluster to five voters (internal-voters.ts).
  *
  * An operator's move takes precedence. One that reduces the voters below the target suspends the growth of its topic, in the
  * controller's state, until a new node joins or the target is set again: a cluster could not shrink otherwise.
  */
 import { NO_CLIENT } from '../../concurrency/change-origin.js';
-import { DEFAULT_REPLICAS } from '../../controller/records.js';
+import { DEFAULT_REPLICAS, isSingleByDefault } from '../../controller/records.js';
 import type { NamedPlace } from '../../controller/moves.js';
 import { addReplicas, type Candidate, reachableReplicas } from '../../controller/placement.js';
 import { includes } from '../../raft/membership.js';
@@ -17,7 +17,7 @@ import { inTurn } from '../replica/preferred-leaders.js';
 import type { Replica } from '../replica/replica.js';
 import { candidatesOf, countMissingLinks } from './candidates.js';
 import { hasSpareVoters, lacksVoters, votersToGrowTo, votersToKeep } from './internal-voters.js';
-import { judge, targetOf } from './move-rules.js';
+import { growsByDefault, judge, targetOf } from './move-rules.js';
 import type { Mover } from './mover.js';
 import { describeObstacle, nodeOf, unsafe } from './obstacle.js';
 import { catchUp, type MoveParts, Rounds } from './parts.js';
@@ -60,8 +60,8 @@ export class ReplicaGrowth {
   }
 
   /**
-   * How many voters a partition should have. Without `targetReplicas` that is one, or two if the partition got a single
-   * replica only because the cluster was too small.
+   * How many voters a partition should have. Without a target that is one, or two if the partition would grow by default at a higher
+   * feature level.
    * @param nodes the number of nodes that can hold a replica. Default: all nodes of the cluster
    */
   expectationOf(log: NamedPlace, nodes = this.#parts.links.size + 1): Expectation {
@@ -70,8 +70,7 @@ export class ReplicaGrowth {
     if (move?.reason === 'recovery') return { replicas: move.to.length, isAutomatic: true };
     const target = targetOf(state, log);
     if (target > 0) return { replicas: reachableReplicas(target, nodes), isAutomatic: true };
-    const topic = state.topicOf(log.topicId);
-    const isByDefault = topic?.partitions[log.partition]?.length === 1 && topic.isUnreplicated !== true;
+    const isByDefault = isSingleByDefault(state.topicOf(log.topicId), log.partition);
     return { replicas: isByDefault && nodes >= DEFAULT_REPLICAS ? 2 : 1, isAutomatic: false };
   }
 
@@ -87,7 +86,9 @@ export class ReplicaGrowth {
     // Catch up first: the previous leader may just have suspended growth.
     const load = await controller.query((state) => state.replicaCounts());
     for (const id of this.#mover.moves.flatMap(({ receivers }) => receivers)) load.set(id, (load.get(id) ?? 0) + 1);
-    const rank = ({ log }: Replica): number => (isInternalTopic(log.topic) ? 0 : 1);
+    // Moves get their turns in this order, and growth by default is slow.
+    const rank = ({ log }: Replica): number =>
+      isInternalTopic(log.topic) ? 0 : growsByDefault(controller.state, log) ? 2 : 1;
     const candidateOf = candidatesOf(controller.state, areLinked, load, countMissingLinks(controller.state, areLinked));
     for (const replica of due.sort((a, b) => rank(a) - rank(b))) await this.#grow(replica, load, candidateOf);
   }
@@ -157,6 +158,7 @@ export class ReplicaGrowth {
     const { environment, event } = this.#parts;
     const { log, name, membership } = replica;
     const { voters } = membership.configuration;
+    const leavesAmple = growsByDefault(this.#parts.controller.state, log);
     let lack = '';
     // Choose again without the nodes that lack room or fail the check, for as long as the others can still add voters.
     for (let others = this.#available(replica); this.#lackOf(replica, others) > 0; ) {
@@ -174,7 +176,7 @@ export class ReplicaGrowth {
         others = others.filter(({ id }) => id !== nodeOf(obstacle));
         continue;
       }
-      const lacks = await Promise.all(added.map(({ id }) => this.#mover.room.lackOn([id], log)));
+      const lacks = await Promise.all(added.map(({ id }) => this.#mover.room.lackOn([id], log, leavesAmple)));
       if (!this.#mayGrow(replica) || replica.membership.offset !== membership.offset) return;
       lack = lacks.find((text) => text !== '') ?? '';
       others = others.filter(({ id }) => !added.some((member, i) => member.id === id && lacks[i] !== ''));

@@ -20,15 +20,13 @@ import type { Improvement } from '../failure-domains.js';
 import { describeObjection } from '../replica-set.js';
 import { cheapest, Layout, type Slot, Tally } from './layout.js';
 import { nextForCounts } from './replica-plan.js';
-import { type DiskSpace, roomOn } from './room.js';
+import { AMPLE_FREE, type DiskSpace, roomOn } from './room.js';
 import { isPresent, type NodeFacts, SurveyedNodes } from './surveyed-nodes.js';
 import { minimizesPartners, teamsOf } from './teams.js';
 import { admit, MOVES_MAX } from './throttle.js';
 
-/** A disk gives replicas away below this share of free space. */
+/** A disk gives replicas away below this share of free space. The gap to `AMPLE_FREE` keeps replicas from moving back and forth. */
 const FILLING_FREE = 0.15;
-/** Only a repair may leave a disk with less than this share free. The gap to FILLING_FREE keeps replicas from moving back and forth. */
-const AMPLE_FREE = 0.2;
 
 export interface PartitionFacts extends NamedPlace {
   /** The partition's size. Undefined if it has no leader, and none of its replicas has reported the size. */
@@ -358,8 +356,7 @@ class Planner {
     const { leader, bytes } = this.#facts.get(slot)!;
     if (state !== 'up' || disk === null || bytes === undefined || !this.#nodes.get(leader)?.reaches.includes(id))
       return false;
-    const room = Math.min(roomOn(disk), disk.freeBytes - keptFree * disk.totalBytes);
-    return this.#incomingBytes.of(id) + bytes < room;
+    return this.#incomingBytes.of(id) + bytes < roomOn(disk, keptFree);
   }
 
   #target(slot: Slot, from: NodeFacts, keptFree: number): NodeFacts | undefined {

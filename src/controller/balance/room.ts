@@ -11,10 +11,15 @@ export interface DiskSpace {
  */
 const KEPT_FREE = { share: 1 / 3, bytes: 2 * 1024 ** 3 };
 
+/** Of the moves that nobody has asked for, only a repair may leave a disk with less than this share free. */
+export const AMPLE_FREE = 0.2;
+
 const MIB = 2 ** 20;
 
-export function roomOn({ freeBytes, totalBytes }: DiskSpace): number {
-  return Math.max(0, freeBytes - Math.min(KEPT_FREE.bytes, KEPT_FREE.share * totalBytes));
+/** @param keptShare a share of the disk that must stay free, even if that is more than `KEPT_FREE` */
+export function roomOn({ freeBytes, totalBytes }: DiskSpace, keptShare = 0): number {
+  const keptBytes = Math.max(keptShare * totalBytes, Math.min(KEPT_FREE.bytes, KEPT_FREE.share * totalBytes));
+  return Math.max(0, freeBytes - keptBytes);
 }
 
 /** Why a node cannot take this many bytes; empty if it can. */

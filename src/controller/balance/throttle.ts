@@ -31,6 +31,8 @@ export function admit(moves: readonly Move[], canRun: (move: Move) => boolean): 
 
 export interface RateFacts {
   readonly running: readonly Move[];
+  /** Whether a move adds replicas that nobody has asked for. It then shares the rate of self-healing. */
+  isDefaultGrowth(move: Move): boolean;
   /** @see NodeOptions.repairBytesPerSecond */
   readonly repairBytesPerSecond: number;
   /** The nodes that share a receiver's repair rate. Default: the receiver alone. */
@@ -45,17 +47,18 @@ export interface RateFacts {
 export function rateOf(move: Move, facts: RateFacts): number {
   // Limits that no person has set for this copy allow twice the producers' rate on top, or a busy partition would never catch up.
   const automatic = (rate: number): number => Math.max(THROTTLE_MIN, rate) + 2 * facts.producedPerSecond;
+  const sharesRate = (other: Move): boolean => isHealing(other) || facts.isDefaultGrowth(other);
   const limits = move.bytesPerSecond ? [move.bytesPerSecond] : [];
   for (const node of move.receivers) {
     const incoming = facts.running.filter(({ receivers }) => receivers.includes(node));
     const sharers = facts.sharersOf?.(node) ?? [node];
-    const healing = facts.running.filter(
-      (other) => isHealing(other) && isLarge(other) && other.receivers.some((id) => sharers.includes(id)),
+    const sharing = facts.running.filter(
+      (other) => sharesRate(other) && isLarge(other) && other.receivers.some((id) => sharers.includes(id)),
     );
-    const repairs = healing.filter(isRepair);
+    const repairs = sharing.filter(isRepair);
     if (repairs.length > 0 && !isRepair(move)) limits.push(automatic(0));
-    if (isHealing(move) && facts.repairBytesPerSecond > 0)
-      limits.push(automatic(facts.repairBytesPerSecond / (repairs.length || healing.length || 1)));
+    if (sharesRate(move) && facts.repairBytesPerSecond > 0)
+      limits.push(automatic(facts.repairBytesPerSecond / (repairs.length || sharing.length || 1)));
     if (move.reason !== 'reassignment') continue;
     limits.push(
       facts.leaderRate,

@@ -72,8 +72,8 @@ test('a cluster grown from one node to three survives the loss of the first', as
   );
 });
 
-test('topics that still have one replica are reported until they are given a target replication factor', async () => {
-  const cluster = await startCluster(1);
+test('topics that still have one replica are reported, and grow once level 13 begins, unless one replica was asked for', async () => {
+  const cluster = await startCluster(1, { featureLevel: 12 });
   await adminOf(cluster).createTopic('scratch', { replicas: 1 });
   await withNewNode(cluster, 2);
   const admin = await withNewNode(cluster, 3);
@@ -88,7 +88,7 @@ test('topics that still have one replica are reported until they are given a tar
   ]);
   expect((await admin.describePartition('scratch', 0)).advice).toEqual([]);
 
-  await admin.alterTopic('events', { targetReplicas: 3 });
+  await admin.raiseFeatureLevel();
   await untilVoters(cluster, [1, 2, 3], 'events');
   expect((await admin.describePartition('events', 0)).advice).toEqual([]);
   await eventually(() => expect(counts()).toMatchObject(ofEach({ singleReplica: 1, lackingReplicas: 0 })));
