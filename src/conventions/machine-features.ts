@@ -110,6 +110,7 @@ export const MQTT_FEATURES = {
   'clear-retained': 'base',
   bare: 'base',
   fence: 'base',
+  expire: 'mqtt-session-limit',
 } as const;
 
 export const SHARE_FEATURES = {

@@ -24,7 +24,9 @@ const ADDED: Record<string, keyof typeof FEATURES> = Object.fromEntries(
     ...['shard.declare().queue', 'topology.guarded<1><2><><1>', 'topology.notices<2><><1>'].map(
       (at) => `${at}.isJobQueue`,
     ),
-  ].map((beginning) => [beginning, 'job-queues']),
+  ]
+    .map((beginning) => [beginning, 'job-queues'])
+    .concat([['mqtt.expire', 'mqtt-session-limit']]),
 );
 
 const scratch = sharedDirectory();

@@ -78,6 +78,8 @@ export const EVENTS = {
   membership: "A partition's replicas changed",
   'moved-away': 'A partition was reassigned, and its replica left this node',
   'mqtt-limit-reached': 'An MQTT subscription or message was refused, or a slow client lost messages with QoS 0',
+  'mqtt-session-expired':
+    'An MQTT session was offline for longer than its limit. Its `queue` is deleted, with its messages',
   'mqtt-work-failed': 'Background work of the MQTT broker failed',
   'not-founded': "With `manualFounding`, an empty node waits for its peers' cluster, or for `varve cluster found`",
   'notify-failed': 'The node runs, but could not tell systemd, whose start of the unit then does not end',

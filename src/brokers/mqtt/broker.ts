@@ -22,6 +22,7 @@ import { DirectDelivery } from './direct.js';
 import type { Answers, Connected, MqttCommand, MqttMachine, MqttResult, Question, Will, Writer } from './machine.js';
 import { MACHINE_KIND, TOPIC } from './machine-topic.js';
 import { type MqttMessage, pack, toAmqp } from './messages.js';
+import type { MqttSettings } from './options.js';
 import { Reason, MqttError, takenOver } from './packets.js';
 import { SessionQueues } from './session-queues.js';
 import { EXCHANGE } from './topics.js';
@@ -63,6 +64,8 @@ export class Broker {
   readonly direct: DirectDelivery;
   /** Aborted when the node stops. */
   readonly signal: AbortSignal;
+  /** The longest limit of this node's listeners, which the leader applies to the offline sessions. */
+  maxSessionExpiryMs: number;
   readonly #loggedAt = new Map<string, number>();
   readonly #evictions: Channel<number, void>;
   /** The connections that hold a client id, each with its node's state machine session, by connection number. */
@@ -73,7 +76,7 @@ export class Broker {
   /** The highest connection number (stamp) that this node has seen in an answer. A node without a replica has no other source for it. */
   #lastConnection = 0;
 
-  private constructor(node: Node, exchanges: ExchangeAccess, maxRetainedBytes: number) {
+  private constructor(node: Node, exchanges: ExchangeAccess, { maxRetainedBytes, maxSessionExpiryMs }: MqttSettings) {
     const stop = new AbortController();
     void node.stopped.then(() => stop.abort(new VarveError('CLOSED', 'the node has stopped')));
     this.signal = stop.signal;
@@ -82,6 +85,7 @@ export class Broker {
     this.engine = exchanges.engine;
     this.handle = node.machine(TOPIC, 0);
     this.maxRetainedBytes = maxRetainedBytes;
+    this.maxSessionExpiryMs = maxSessionExpiryMs;
     this.queues = new SessionQueues(exchanges, node.options.nodeId);
     this.direct = new DirectDelivery(node, exchanges, (count) => (this.counts.dropped += count));
     node.memory.track(MACHINE_KIND, () => FILTER_BYTES * (this.counts.subscriptions + this.direct.filters));
@@ -90,13 +94,13 @@ export class Broker {
     void this.#watchHolder();
   }
 
-  static async open(node: Node, maxRetainedBytes: number): Promise<Broker> {
+  static async open(node: Node, settings: MqttSettings): Promise<Broker> {
     const topic = { machine: MACHINE_KIND, offsets: 'sparse', maxBatchBytes: 2 * MAX_RETAINED_PACKET_BYTES } as const;
     const [exchanges] = await Promise.all([openExchanges(node), ensureInternalTopic(node.cluster, TOPIC, topic)]);
     // Reserve disk space for MQTT's state, since a subscriber must be able to connect in order to drain a full disk. The engine keeps
     // measuring the free space.
     await node.keepHeadroom([TOPIC]);
-    return new Broker(node, exchanges, maxRetainedBytes);
+    return new Broker(node, exchanges, settings);
   }
 
   /** Whether wills may be published and retained messages removed. Both free memory, so they are allowed during the memory alarm. */

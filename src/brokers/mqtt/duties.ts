@@ -1,9 +1,11 @@
-/** The MQTT leader's jobs: publishing wills, and deleting the queues of ended sessions. Both may be repeated. */
+/** The MQTT leader's jobs: publishing wills, ending sessions for the operator's limit, and deleting the queues of ended ones. All may be repeated. */
+import { supports } from '../../conventions/features.js';
 import { isTransient, Pacer, qualifyName, type VarveError } from '../../main.js';
 import type { Broker } from './broker.js';
-import type { MqttMachine, PendingWill } from './machine.js';
+import { type MqttMachine, offlineMsOf, type PendingWill, type Session } from './machine.js';
 import { MACHINE_KIND } from './machine-topic.js';
 import { unpack } from './messages.js';
+import { NO_EXPIRY_MS } from './options.js';
 import { MqttError } from './packets.js';
 import { EXCHANGE } from './topics.js';
 
@@ -24,8 +26,11 @@ export function runDuties(broker: Broker): void {
     if (client !== undefined) ended.add(client);
     (client === undefined ? wakeWills : wakeDeletions)();
   };
+  const onExpiry = (queue: string, offlineMs: number): void =>
+    broker.node.options.onEvent({ level: 'info', event: 'mqtt-session-expired', details: { queue, offlineMs } });
   const wakeWills = whileLeading(broker, async (machine) => {
     machine.onWork = onWork;
+    machine.onExpiry = onExpiry;
     const wills = broker.mayRelease && broker.node.access.isCurrent ? first(machine.dueWills(), AT_ONCE) : [];
     return wills.map((will) => publishWill(broker, will, pacer));
   });
@@ -43,6 +48,26 @@ export function runDuties(broker: Broker): void {
     return first(ended, AT_ONCE).map(async (name) => {
       ended.delete(name);
       if (isOrphan(name)) await broker.queues.delete(topology.queue(name)!);
+    });
+  });
+  enforceSessionLimit(broker, pacer);
+}
+
+/** A session stores the limit that held when its client connected, so the leader ends those that a later, shorter limit does not allow. */
+function enforceSessionLimit(broker: Broker, pacer: Pacer): void {
+  const { environment, cluster } = broker.node;
+  let sweptAt = environment.monotonic();
+  const overdue: Session[] = [];
+  whileLeading(broker, async (machine) => {
+    const limitMs = broker.maxSessionExpiryMs;
+    const isOn = limitMs < NO_EXPIRY_MS && supports(cluster.view.featureLevel, 'mqtt-session-limit');
+    if (isOn && overdue.length === 0 && environment.monotonic() - sweptAt > SWEEP_MS) {
+      const now = machine.now();
+      await pacer.each(machine.sessions.values(), (each) => offlineMsOf(each, now) > limitMs && overdue.push(each));
+      sweptAt = environment.monotonic();
+    }
+    return overdue.splice(-AT_ONCE).map(async ({ client, connection }) => {
+      await broker.submit(['expire', client, connection]);
     });
   });
 }

@@ -8,7 +8,7 @@ import { type Host, MqttConnection } from './connection.js';
 import { runDuties } from './duties.js';
 import { MqttMachine } from './machine.js';
 import { MACHINE_KIND } from './machine-topic.js';
-import { type MqttOptions, resolveMqttSettings } from './options.js';
+import { type MqttOptions, type MqttSettings, resolveMqttSettings } from './options.js';
 
 const CHECK_MS = 1000;
 
@@ -27,9 +27,9 @@ export interface MqttListener extends RunningListener {
 /** One broker per node, shared by its listeners. */
 const brokers = new WeakMap<Node, Promise<Broker>>();
 
-function brokerOf(node: Node, maxRetainedBytes: number): Promise<Broker> {
+function brokerOf(node: Node, settings: MqttSettings): Promise<Broker> {
   if (!brokers.has(node)) {
-    const opening = Broker.open(node, maxRetainedBytes);
+    const opening = Broker.open(node, settings);
     brokers.set(node, opening);
     opening.then(
       (broker) => {
@@ -63,7 +63,7 @@ export async function listenMqtt(node: Node, options: MqttOptions = {}): Promise
     node,
     settings,
     connections,
-    broker: () => brokerOf(node, settings.maxRetainedBytes),
+    broker: () => brokerOf(node, settings),
   };
   /** All input that arrived before this time has been read, so a client's silence is known only up to it. */
   let readUpTo = environment.monotonic();
@@ -94,7 +94,11 @@ export async function listenMqtt(node: Node, options: MqttOptions = {}): Promise
       },
       needs: { mqttMachines },
       // Wills are published whether or not a client is connected.
-      open: host.broker,
+      async open() {
+        const broker = await host.broker();
+        broker.maxSessionExpiryMs = Math.max(broker.maxSessionExpiryMs, settings.maxSessionExpiryMs);
+        return broker;
+      },
       finish() {
         environment.cancel(timer);
         unwatch();

@@ -15,6 +15,7 @@
  *   retain    must come from the session's current connection, or from the one that it took over. The older connection may finish its
  *             packets until the newer one submits `fence`.
  *   bare      records whether the session is without subscriptions. It must come from the session's current connection.
+ *   expire    ends an offline session for the operator's limit. It names the last connection, so a client that has returned is spared.
  */
 import { MQTT_FEATURES } from '../../conventions/machine-features.js';
 import { type Entry, type PartedStateMachine, qualifyName, type SessionInfo } from '../../main.js';
@@ -125,6 +126,7 @@ export type MqttCommand =
       isReleased?: boolean,
     ]
   | readonly ['fence', client: string, connection: number]
+  | readonly ['expire', client: string, connection: number]
   | readonly ['bare', client: string, session: number, isBare: boolean, connection?: number]
   | readonly ['published', client: string, connection: number]
   | readonly [
@@ -174,6 +176,8 @@ export class MqttMachine implements PartedStateMachine<MqttCommand, MqttResult, 
   retained = new RetainedMessages();
   /** Called on the leader when a will is due, or the given client's session has ended. Not replicated. */
   onWork: (client?: string) => void = () => {};
+  /** Called on the leader when a session has been offline for too long. Not replicated. */
+  onExpiry: (client: string, offlineMs: number) => void = () => {};
   /** Pending wills by client, oldest first. */
   #wills = new Map<string, PendingWill[]>();
   #willBytes = 0;
@@ -204,6 +208,13 @@ export class MqttMachine implements PartedStateMachine<MqttCommand, MqttResult, 
         const session = this.sessions.get(command[1]);
         if (session?.connection !== command[2]) return 'replaced';
         delete session.predecessor;
+        return true;
+      }
+      case 'expire': {
+        const [, client, connection] = command;
+        const session = this.sessions.get(client);
+        if (session?.connection !== connection || session.holder !== undefined) return 'replaced';
+        this.#expire(session, entry);
         return true;
       }
       case 'bare': {
@@ -246,6 +257,11 @@ export class MqttMachine implements PartedStateMachine<MqttCommand, MqttResult, 
     return this.#sessionBytes + this.#willBytes + this.retained.bytes;
   }
 
+  /** The time that an entry would get now. */
+  now(): number {
+    return this.#clock.now();
+  }
+
   /** The latest sequence number (stamp) that this replica has applied. */
   get stamp(): number {
     return this.#stamp;
@@ -273,7 +289,7 @@ export class MqttMachine implements PartedStateMachine<MqttCommand, MqttResult, 
 
   wake(entry: Entry): void {
     this.#wokeAt = entry.time;
-    for (const session of this.#sessionExpiries.takeDue(entry.time)) this.#end(session, entry);
+    for (const session of this.#sessionExpiries.takeDue(entry.time)) this.#expire(session, entry);
     for (const will of this.#willDelays.takeDue(entry.time)) this.#schedule(will, 0, entry);
     this.#wakeAt = Math.min(this.retained.expire(entry.time), this.#sessionExpiries.next, this.#willDelays.next);
   }
@@ -316,6 +332,7 @@ export class MqttMachine implements PartedStateMachine<MqttCommand, MqttResult, 
     const evicted = old?.holder && { node: old.holder.node, connection: old.connection };
     const resumes = old !== undefined && !isClean && !isForeign && old.expiryMs > 0 && old.expiresAt > entry.time;
     if (resumes) this.#dropWills(client, ({ isDelayed }) => isDelayed);
+    else if (old !== undefined && old.expiresAt <= entry.time) this.#expire(old, entry);
     else if (old !== undefined) this.#end(old, entry);
     if (old?.holder !== undefined) {
       this.#evicted.get(old.holder.id)!.add(old.connection);
@@ -431,6 +448,12 @@ export class MqttMachine implements PartedStateMachine<MqttCommand, MqttResult, 
     session.will = undefined;
   }
 
+  #expire(session: Session, entry: Entry): void {
+    const offlineMs = offlineMsOf(session, entry.time);
+    this.#end(session, entry);
+    entry.effect(() => this.onExpiry(session.client, offlineMs));
+  }
+
   #end({ client }: Session, entry: Entry): void {
     this.#uncount(client);
     this.sessions.delete(client);
@@ -481,6 +504,11 @@ export class MqttMachine implements PartedStateMachine<MqttCommand, MqttResult, 
     else this.#wills.delete(client);
     this.#sortDue(client);
   }
+}
+
+/** How long ago a session's last connection ended, by the log's time; 0 while it has one. */
+export function offlineMsOf({ holder, expiresAt, expiryMs }: Session, now: number): number {
+  return holder === undefined ? now - (expiresAt - expiryMs) : 0;
 }
 
 function sizeOf({ client, owner = '', will }: Session): number {

@@ -8,11 +8,13 @@ import {
 } from '../../listener/kit.js';
 
 const MIB = 2 ** 20;
+/** MQTT 5's longest Session Expiry Interval, which means never. It is 136 years. */
+export const NO_EXPIRY_MS = 0xffff_ffff * 1000;
 /** Each limit's default and maximum. */
 const LIMITS = {
   maxPacketBytes: [16 * MIB, 16 * MIB],
   maxRetainedBytes: [64 * MIB, 1024 * MIB],
-  maxSessionExpiryMs: [86_400_000, 0xffff_ffff * 1000],
+  maxSessionExpiryMs: [NO_EXPIRY_MS, NO_EXPIRY_MS],
 } as const;
 
 /** Options of `listenMqtt`, which should be the same on every node. */
@@ -23,7 +25,10 @@ export interface MqttOptions extends ListenerOptions, WebSocketOptions {
   readonly maxPacketBytes?: number;
   /** The memory limit for all retained messages, on each of their replicas. Default 64 MiB. */
   readonly maxRetainedBytes?: number;
-  /** How long a session may outlive its connection. Persistent MQTT 3 sessions last this long. Default: a day. */
+  /**
+   * How long a session may outlive its connection. Persistent MQTT 3 sessions last this long. It also ends the sessions that are already
+   * offline. Default: no limit.
+   */
   readonly maxSessionExpiryMs?: number;
 }
 

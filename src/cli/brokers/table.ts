@@ -159,7 +159,11 @@ export const BROKERS: readonly BrokerRow[] = [
       ALLOWED_ORIGINS,
       ['maxPacketBytes', 'size', 'largest packet (default and maximum: 16MiB)'],
       ['maxRetainedBytes', 'size', 'memory of all retained messages (default: 64MiB)'],
-      ['maxSessionExpiryMs', 'duration', 'longest time for which a session outlives its connection (default: 1d)'],
+      [
+        'maxSessionExpiryMs',
+        'duration',
+        'longest time for which a session outlives its connection (default: no limit)',
+      ],
     ],
     devFlags: [],
     load: async () => {
