@@ -112,6 +112,7 @@ export const FINDINGS = {
   'leadership-given-up': ['partitions', 'warning', 'inspect', 'this node could not commit in {count} partitions, such as {names}, and has given up leading them: check the disks and connections of their replicas'],
   'follower-stalled': ['nodes', 'warning', 'inspect', 'node {names} is connected and behind, but has stored nothing for {detail} s or more: check its disk and link'],
   'memory-alarm': ['self', 'warning', 'inspect', 'memory alarm: {detail}'],
+  'idle-queues': ['queues', 'warning', 'inspect', 'queues without a consumer hold about {detail}, and will block all publishers if they keep growing. The largest are {names}: consume or delete them, or end offline MQTT sessions with --mqtt-max-session-expiry-ms'],
   'object-store': ['self', 'warning', 'repair-store', 'tiered storage: {detail}'],
   'logins-failing': ['self', 'warning', 'configure', '{detail}'],
   'files-refused': ['self', 'warning', 'configure', '{detail}. The node uses the version that it read before, and will not start again until this is corrected'],

@@ -1,15 +1,26 @@
 /**
- * Notices consumer groups that lag and do not advance, and queues whose oldest message keeps ageing. A node watches the groups and queues
- * that it leads, so a new leader counts from the start. It counts samples, not time, so a pause of the process proves nothing.
+ * Notices consumer groups that lag and do not advance, and queues whose oldest message keeps ageing, or that nobody consumes
+ * (idle-queues.ts). A node watches the groups and queues that it leads, so a new leader counts from the start. It counts samples, not time,
+ * so a pause of the process proves nothing.
  */
 import type { Environment, Timer } from '../../system/environment.js';
 import type { Metric } from '../../diagnostics/metric.js';
 import { Pacer } from '../../concurrency/scheduler.js';
-import { type AskNode, type LeaderActivity, listActivity, type QueueActivity, queueFigures } from '../activity.js';
+import type { DiskSpace } from '../../controller/balance/room.js';
+import {
+  type AskNode,
+  type LeaderActivity,
+  listActivity,
+  type QueueActivity,
+  type QueueFigures,
+  queueFigures,
+} from '../activity.js';
 import { type Finding, found } from '../finding.js';
 import type { LedGroup } from '../group-store.js';
 import type { Cluster } from '../partition/cluster.js';
 import { lagOf } from '../partition/lag.js';
+import type { MemoryUsage } from '../status.js';
+import { idleQueueFindings } from './idle-queues.js';
 
 const SAMPLE_MS = 30_000;
 const STALLED_MS = 5 * 60_000;
@@ -22,6 +33,9 @@ export interface StalledApplicationsParts {
   readonly ask: AskNode;
   groups(): Iterable<LedGroup>;
   queues(): Promise<readonly QueueActivity[]>;
+  memory(): MemoryUsage;
+  /** Null if the free space is unknown. */
+  disk(): Promise<DiskSpace | null>;
 }
 
 interface Stall<Label extends string> {
@@ -49,6 +63,7 @@ export class StalledApplications {
   #ages = new Map<number, { ageMs: number; ms: number; depth: number; held: number | null }>();
   #groups: GroupStall[] = [];
   #queues: Stall<'queue'>[] = [];
+  #idle: Finding[] = [];
   #failure = '';
 
   constructor(parts: StalledApplicationsParts) {
@@ -69,6 +84,7 @@ export class StalledApplications {
       ...this.#queues
         .slice(0, MAX.findings)
         .flatMap(({ labels, ms }) => found('queue-stalled', [labels.queue], { detail: minutes(ms) })),
+      ...this.#idle,
       ...found('other', this.#failure !== '', { severity: 'notice', detail: this.#failure }),
     ];
   }
@@ -98,24 +114,32 @@ export class StalledApplications {
 
   async #sample(): Promise<void> {
     try {
-      this.#queues = longest(await this.#sampleQueues());
+      const queues = await this.#pacer.map(await this.#parts.queues(), queueFigures);
+      this.#queues = longest(await this.#sampleQueues(queues));
+      this.#idle = await this.#sampleIdle(queues);
       this.#groups = longest(await this.#sampleGroups());
       this.#failure = '';
     } catch (error) {
       // The groups and queues come from brokers, whose mistakes must not stop the node.
-      [this.#groups, this.#queues] = [[], []];
+      this.#groups = [];
+      this.#queues = [];
+      this.#idle = [];
       this.#failure = `it is unknown whether groups or queues are stalled: ${String(error)}`;
     }
     this.#schedule();
   }
 
-  async #sampleQueues(): Promise<Stall<'queue'>[]> {
-    const [queues, before] = [await this.#parts.queues(), this.#ages];
+  async #sampleIdle(queues: readonly QueueFigures[]): Promise<Finding[]> {
+    const idle = queues.filter(({ gauges }) => gauges.consumers === 0);
+    return idle.length === 0 ? [] : idleQueueFindings(idle, this.#parts.memory(), await this.#parts.disk());
+  }
+
+  async #sampleQueues(queues: readonly QueueFigures[]): Promise<Stall<'queue'>[]> {
+    const before = this.#ages;
     const now = this.#parts.environment.now();
     const stalls: Stall<'queue'>[] = [];
     this.#ages = new Map();
-    await this.#pacer.each(queues, (queue) => {
-      const { id, name, gauges, oldestHold } = queueFigures(queue);
+    await this.#pacer.each(queues, ({ id, name, gauges, oldestHold }) => {
       const [held = null, heldStoredAt] = oldestHold ?? [];
       const oldestAt = Math.min(gauges.oldestAt ?? now, heldStoredAt ?? now);
       const [ageMs, depth] = [now - oldestAt, gauges.ready + gauges.unacknowledged];

@@ -385,6 +385,8 @@ export class NodeCore {
       ask: (id, request) => this.#node.channel(ACTIVITY_CHANNEL).request(id, request),
       groups: () => ledGroups(this.plane, this.groupStores.values()),
       queues: () => this.activity.list('queues') as Promise<QueueActivity[]>,
+      memory: () => this.memory.usage(),
+      disk: () => this.store.freeSpace().catch(() => null),
     });
     this.metricSources.add(() => applications.metrics());
     this.replication.health.add(() => [
