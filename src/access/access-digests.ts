@@ -10,7 +10,7 @@ export type AccessDigests = { readonly users: string; readonly acls: string; rea
 export interface AclSettings {
   readonly clusterId: string;
   readonly enforceAcls?: 'auto' | 'on' | 'off';
-  readonly virtualTopicAcls?: boolean;
+  readonly virtualTopicAcls?: boolean | undefined;
   readonly tokens?: TokenOptions | undefined;
 }
 
@@ -28,9 +28,11 @@ export function accessDigestsOf(
       .update(JSON.stringify([clusterId, parts]))
       .digest('hex')
       .slice(0, HEX_DIGITS);
+  // An unset option must give the digest of 0.8.0, whose default was false, or nodes would differ during an upgrade.
+  const virtualTopics = virtualTopicAcls === false ? 'off' : virtualTopicAcls === true;
   return {
     users: digest(users && Array.from(users, (entry) => JSON.stringify(entry)).sort()),
-    acls: digest(rules?.list.map(ruleKey).sort(), enforceAcls, virtualTopicAcls),
+    acls: digest(rules?.list.map(ruleKey).sort(), enforceAcls, virtualTopics),
     ...(tokens && { tokens: digest(...issuersOf(tokens).toSorted(byIssuer).map(meaningOf)) }),
   };
 }

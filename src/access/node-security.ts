@@ -321,14 +321,15 @@ export class NodeSecurity {
     const inForce: Granter = this.#isCurrent ? both : byOwn;
     const isOpen = !isEnforced && users.size === 0 && this.tokens === undefined;
     const denier = this.#grants.hasDenyRules ? this.#denies : undefined;
-    const forBrokers = this.#options.virtualTopicAcls ? withVirtualTopics(inForce, denier) : inForce;
-    this.brokerRules.authorizer = isOpen ? undefined : forBrokers;
+    const complete = (granter: Granter): Granter =>
+      this.#options.virtualTopicAcls === false ? granter : withVirtualTopics(granter, denier);
+    this.brokerRules.authorizer = isOpen ? undefined : complete(inForce);
     this.brokerRules.denier = isOpen ? undefined : denier;
     // Without certificates, no stored rule can name a client of the node's own port, so enforcing them there would lock the operator out.
     const isNativeOpen = own === undefined && (this.#certificates === undefined || (this.#isCurrent && !isEnforced));
-    this.#nativeRules.authorizer = isNativeOpen ? undefined : inForce;
+    this.#nativeRules.authorizer = isNativeOpen ? undefined : complete(inForce);
     this.#nativeRules.denier = isNativeOpen ? undefined : denier;
-    this.#nativeRules.lastKnown = isNativeOpen || this.#isCurrent ? undefined : both;
+    this.#nativeRules.lastKnown = isNativeOpen || this.#isCurrent ? undefined : complete(both);
     this.#allUsers = undefined;
     this.#digests = undefined;
   }
@@ -361,7 +362,7 @@ export class NodeSecurity {
   }
 }
 
-/** Also requires `consume` on a virtual topic to create or read one of its queues, since every listener can reach those queues. */
+/** Also requires `consume` on a virtual topic to create or read one of its queues, since every listener and queue client can reach those queues. */
 function withVirtualTopics(allows: Granter, denies: Denier | undefined): Granter {
   return (request, client, withConfigs) => {
     if (!allows(request, client, withConfigs)) return false;

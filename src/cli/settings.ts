@@ -223,7 +223,7 @@ export const SETTINGS: readonly Setting[] = [
   {
     key: 'virtualTopicAcls',
     flag: '--virtual-topic-acls',
-    help: 'reading the queue of an ActiveMQ virtual topic also needs consume on that topic',
+    help: 'reading the queue of an ActiveMQ virtual topic also needs consume on that topic (default: true)',
     parse: parseBoolean,
   },
   {

@@ -102,7 +102,7 @@ export interface NodeOptions {
    * stored rule.
    */
   readonly enforceAcls?: 'auto' | 'on' | 'off';
-  /** Reading the queue of an ActiveMQ virtual topic also needs `consume` on that topic. Default false. */
+  /** Reading the queue of an ActiveMQ virtual topic also needs `consume` on that topic. Default true. */
   readonly virtualTopicAcls?: boolean;
   /**
    * Authorizes requests instead of an ACL file. Called once per connection, operation and topic, and again after `Node.reload`.
@@ -218,7 +218,7 @@ export interface ResolvedNodeOptions extends Required<Omit<NodeOptions, 'topics'
   readonly usersFile?: string | undefined;
   readonly tokens?: TokenOptions | undefined;
   readonly enforceAcls?: 'auto' | 'on' | 'off';
-  readonly virtualTopicAcls?: boolean;
+  readonly virtualTopicAcls?: boolean | undefined;
   readonly manualFounding?: boolean;
   readonly authorize: Authorizer | undefined;
   readonly featureLevel: number | undefined;
@@ -323,7 +323,7 @@ const RULES: Readonly<
     (accessFile ?? authorize) !== undefined &&
     'enforceAcls is "off", but accessFile or authorize sets ACLs: remove one of the settings',
 
-  'virtualTopicAcls is a boolean': ({ virtualTopicAcls }) =>
+  'virtualTopicAcls is a boolean': ({ virtualTopicAcls = true }) =>
     typeof virtualTopicAcls !== 'boolean' && 'virtualTopicAcls must be true or false',
 
   'topic names are unique': ({ topics }) => {
@@ -352,7 +352,7 @@ const RULES: Readonly<
 /** @throws VarveError INVALID_CONFIG, INVALID_TOPIC */
 export function resolveNodeOptions(options: NodeOptions): ResolvedNodeOptions {
   const { nodeId, clusterId, dataDirectory, listen, tls, accessFile, usersFile, tokens, authorize } = options;
-  const { enforceAcls = 'auto', virtualTopicAcls = false } = options;
+  const { enforceAcls = 'auto', virtualTopicAcls } = options;
   checkSetting('node id', nodeId, 1, MAX_NODE_ID);
   checkClusterId(clusterId);
   checkAddress('listen', listen, 0);

@@ -27,7 +27,7 @@ let cluster: TestCluster;
 let node: Node;
 
 beforeAll(async () => {
-  cluster = await TestCluster.start(1, { machines: amqpMachines, queueShards: 1, accessFile, virtualTopicAcls: true });
+  cluster = await TestCluster.start(1, { machines: amqpMachines, queueShards: 1, accessFile });
   node = cluster.node(1);
 });
 afterEach(async () => {

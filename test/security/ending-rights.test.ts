@@ -27,7 +27,6 @@ beforeAll(async () => {
   cluster = await TestCluster.start(1, {
     machines: amqpMachines,
     queueShards: 1,
-    virtualTopicAcls: true,
     enforceAcls: 'off',
   });
   node = cluster.node(1);
@@ -157,7 +156,7 @@ test("a delayed message needs its sender's right when it is due, and the fixture
   await (await channelOf('ousted', broker.amqp.port)).checkQueue(queue);
 });
 
-test("with virtualTopicAcls, every listener asks for the right on a queue's virtual topic", async () => {
+test("every listener asks for the right on a queue's virtual topic", async () => {
   await node.access.change([
     user('me'),
     allow('me', 'queue', 'Consumer.me.'),

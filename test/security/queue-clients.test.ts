@@ -91,6 +91,17 @@ test('a redrive needs the right on its target', async () => {
   expect(await engine.stats('failed')).toMatchObject({ ready: 1 });
 });
 
+test("a virtual topic's queue also needs the right on that topic", async () => {
+  const [mine, theirs] = ['Consumer.shop.VirtualTopic.orders', 'Consumer.shop.VirtualTopic.salaries'];
+  const { engine, clientOf } = await start({
+    shop: [mine, theirs, 'VirtualTopic.orders'].map((name) => `consume ${name}`),
+  });
+  for (const name of [mine, theirs]) await engine.declare(name);
+  const queues = await clientOf('shop');
+  expect(await queues.peek(mine, 1)).toEqual([]);
+  await expect(queues.peek(theirs, 1)).rejects.toMatchObject({ code: 'NOT_AUTHORIZED' });
+});
+
 test('a worker whose right is revoked gets no further job', async () => {
   const authorize = ({ names }) => names.includes('CN:worker');
   const cluster = await startCluster(1, (id) => ({ tls: authority.node(id), machines: queueMachines(), authorize }));

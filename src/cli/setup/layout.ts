@@ -25,8 +25,8 @@ export interface Layout extends ClusterSettings {
   /** Additional host names to put in every node's certificate. */
   readonly names?: readonly string[];
   /**
-   * Whether ACLs cover ActiveMQ's virtual topics. Missing in the folders of earlier releases, whose added hosts must behave like their
-   * first ones.
+   * Missing in the folders of some earlier releases. An added host gets the same setting as the first ones, since `varve doctor` compares
+   * them.
    */
   readonly virtualTopicAcls?: boolean;
   /** The id of the cluster whose backup this one starts from. Its first node then founds it alone, and the others are added. */
