@@ -7,6 +7,7 @@ healAfterMs: 15m
 listen: 0.0.0.0:9101
 peers: [1@127.0.0.1:9101]
 allowPlaintext: true
+allowAnonymous: true
 topics:
   - events:partitions=3
 

@@ -141,7 +141,7 @@ export class DevCluster {
       ...['--peers', native!.map((port, i) => `${i + 1}@${formatAddress({ host: peerHost, port })}`).join(',')],
       ...['--object-store', pathToFileURL(join(this.#folder, 'objects')).href],
       ...(advertise === peerHost ? [] : ['--advertise', at(advertise, native!)]),
-      ...(isExposed ? ['--allow-plaintext'] : []),
+      ...(isExposed ? ['--allow-plaintext', '--allow-anonymous'] : []),
       ...topics.flatMap((topic) => ['--topic', topic]),
       ...Object.entries(listeners).flatMap(([name, ports]) => listenerFlags(this.#settings, name, at(bind, ports))),
     ];

@@ -1,14 +1,13 @@
 /** The settings of `varve dev`, from its flags and its configuration file. Flags take precedence. */
 import { isIP } from 'node:net';
 import { dirname, isAbsolute, join } from 'node:path';
-import { isLoopback } from '../listener/options.js';
 import { checkListeners } from '../declarations/apply.js';
 import { checkedWhole, DECLARATION_KEYS, planOf } from '../declarations/check.js';
 import type { Plan } from '../declarations/declarations.js';
 import { Given } from '../declarations/given.js';
 import { parseDefinitions, readDefinitions } from '../declarations/rabbitmq-definitions.js';
 import { VarveError } from '../errors/errors.js';
-import { isWildcard } from '../input/address.js';
+import { isWildcard, isLoopback } from '../input/address.js';
 import { readTextFile } from '../input/text-file.js';
 import { invalidValue, parseBoolean, parseInteger, parsePath } from '../input/values.js';
 import { BROKERS, flagOf } from './brokers/table.js';

@@ -233,6 +233,12 @@ export const SETTINGS: readonly Setting[] = [
     parse: parseBoolean,
   },
   {
+    key: 'allowAnonymous',
+    flag: '--allow-anonymous',
+    help: "allow users and ACLs although the node's own port, on such an address without TLS, gives anybody full access",
+    parse: parseBoolean,
+  },
+  {
     key: 'heartbeatMs',
     flag: '--heartbeat-ms <duration>',
     help: 'Raft heartbeat interval (default: 100ms)',
@@ -428,6 +434,7 @@ const OPTIONAL = [
   'enforceAcls',
   'virtualTopicAcls',
   'allowPlaintext',
+  'allowAnonymous',
   'heartbeatMs',
   'electionMs',
   'uncleanRecovery',

@@ -116,6 +116,7 @@ export const FINDINGS = {
   'object-store': ['self', 'warning', 'repair-store', 'tiered storage: {detail}'],
   'logins-failing': ['self', 'warning', 'configure', '{detail}'],
   'files-refused': ['self', 'warning', 'configure', '{detail}. The node uses the version that it read before, and will not start again until this is corrected'],
+  'port-open': ['self', 'warning', 'configure', '{detail}. Until then, this node will not start again'],
   'topic-not-opened': ['partitions', 'fault', 'configure', 'this node cannot open {names}: {detail}. Correct the settings with "varve topic alter"'],
   'snapshot-refused': ['partitions', 'warning', 'inspect', 'the state machines of {names} take no snapshots, so their logs keep growing: {detail}'],
   'work-failing': ['self', 'warning', 'inspect', 'the same failure has recurred for a minute or more: {detail}'],

@@ -3,6 +3,7 @@
  * a cluster; the controller tracks later changes.
  */
 
+import { bypassOf } from '../access/open-port.js';
 import { MAX_TIMER_MS } from '../concurrency/timer-limit.js';
 import type { Authorizer } from '../access/access-rules.js';
 import { check, checkCallback, integer } from '../errors/arguments.js';
@@ -12,7 +13,7 @@ import type { FlushMode } from '../disk/disk.js';
 import { VarveError } from '../errors/errors.js';
 import { didYouMean } from '../errors/suggestion.js';
 import { FEATURE_LEVEL } from '../conventions/features.js';
-import { isWildcard, sameAddress } from '../input/address.js';
+import { isWildcard, sameAddress, isLoopback } from '../input/address.js';
 import type { LogOptions, StoreOptions } from '../log/options.js';
 import { resolveLogOptions, resolveStoreOptions } from '../log/resolved-options.js';
 import { warnOfCallbackErrors } from '../diagnostics/callback-errors.js';
@@ -111,6 +112,11 @@ export interface NodeOptions {
   readonly authorize?: Authorizer;
   /** Allow listening on an address other machines can reach, without encryption. Default false. */
   readonly allowPlaintext?: boolean;
+  /**
+   * Allow users, logins and ACLs although other machines can reach the node's own port without certificates, where anybody has full
+   * access. Default false.
+   */
+  readonly allowAnonymous?: boolean;
   /** The leader's heartbeat interval. Default 100. */
   readonly heartbeatMs?: number;
   /**
@@ -323,6 +329,14 @@ const RULES: Readonly<
     (accessFile ?? authorize) !== undefined &&
     'enforceAcls is "off", but accessFile or authorize sets ACLs: remove one of the settings',
 
+  "the node's own port does not bypass its users and ACLs": (options) => {
+    const given = (['usersFile', 'tokens', 'accessFile', 'authorize'] as const).find((name) => options[name]);
+    return bypassOf(options, given ?? (options.enforceAcls === 'on' ? 'enforceAcls' : undefined));
+  },
+
+  'allowAnonymous is a boolean': ({ allowAnonymous }) =>
+    typeof allowAnonymous !== 'boolean' && 'allowAnonymous must be true or false',
+
   'virtualTopicAcls is a boolean': ({ virtualTopicAcls = true }) =>
     typeof virtualTopicAcls !== 'boolean' && 'virtualTopicAcls must be true or false',
 
@@ -376,6 +390,7 @@ export function resolveNodeOptions(options: NodeOptions): ResolvedNodeOptions {
     authorize,
     rack: options.rack ?? '',
     allowPlaintext: options.allowPlaintext ?? false,
+    allowAnonymous: options.allowAnonymous ?? false,
     uncleanRecovery: options.uncleanRecovery ?? 'never',
     formatIfMissing: options.formatIfMissing ?? false,
     manualFounding: options.manualFounding ?? false,
@@ -507,10 +522,6 @@ function checkAddress(what: string, address: Address, minPort: number): void {
 
 function checkSetting(what: string, value: number, min: number, max: number): void {
   check(what, value, integer(min, max), 'INVALID_CONFIG');
-}
-
-function isLoopback(host: string): boolean {
-  return host === 'localhost' || host === '::1' || /^127\.\d+\.\d+\.\d+$/.test(host);
 }
 
 function invalid(message: string): VarveError {

@@ -1,10 +1,10 @@
 /** Checks passwords and tokens, and runs SASL exchanges. Unknown users get the same answers as a wrong password. */
+import { isLoopback } from '../input/address.js';
 import { createHash, createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { BrokerSecurity, ScramCredential, ScramMechanism, TokenLogin, User, VarveError } from '../main.js';
 import { type Applicant, admission } from './admission.js';
 import { INVALID_TOKEN, OAUTHBEARER, parseOauthBearer } from './oauthbearer.js';
-import { isLoopback } from './options.js';
 import {
   deriveCredential,
   failed,

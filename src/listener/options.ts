@@ -1,4 +1,6 @@
 /** The options that every broker's listener has, and the rules that keep a listener from being open by accident. */
+import { isLoopback } from '../input/address.js';
+import { refuseBypass } from '../access/open-port.js';
 import { type Address, type Node, type ServerTlsOptions, VarveError } from '../main.js';
 import { DEFAULT_TOTAL_BYTES } from './resources.js';
 import { invalid as invalidValue, isInteger, isObject } from '../errors/arguments.js';
@@ -165,6 +167,8 @@ export function resolveListenerOptions(
       `listening on ${listen.host} without authentication admits everybody. Configure users (--users-file, or ${settingOf(name, 'requireLogin')} for those of "varve user") or client certificates (${settingOf(name, 'tls.caFile')}), or set ${settingOf(name, 'allowAnonymous')} (allowAnonymous)`,
     );
   }
+  const hasLogins = requireLogin || (users ?? tls?.caFile) !== undefined;
+  refuseBypass(node, hasLogins ? `the logins of the ${name} listener` : undefined);
 
   const limits = {
     maxConnections: options.maxConnections ?? node.maxConnections,
@@ -198,8 +202,4 @@ export function advertisedAddress(
     'INVALID_CONFIG',
     `${name} listener: clients cannot connect to ${bound.host}. Set the address that they reach with ${setting}`,
   );
-}
-
-export function isLoopback(host: string): boolean {
-  return host === 'localhost' || host === '::1' || /^127\.\d+\.\d+\.\d+$/.test(host);
 }

@@ -6,10 +6,10 @@
  * A browser lets every page connect to every address, with the user's network position and client certificate. Only the `Origin`
  * header identifies the page. It is not compared with `Host`, which DNS rebinding would defeat.
  */
+import { isLoopback } from '../input/address.js';
 import { isUtf8 } from 'node:buffer';
 import { Duplex } from 'node:stream';
 import { VarveError } from '../main.js';
-import { isLoopback } from './options.js';
 
 const MAX_REQUEST_BYTES = 16 * 1024;
 /** The memory that a piece of an unfinished message takes besides its bytes. */

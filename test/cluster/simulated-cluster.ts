@@ -132,6 +132,7 @@ export class SimulatedCluster {
         machines: queueMachines(),
         formatIfMissing: true,
         allowPlaintext: true,
+        allowAnonymous: true,
         balanceAfterMs: 0,
         topics: [{ name: 'events' }],
       },

@@ -58,6 +58,7 @@ formatIfMissing: true
 listen: 10.0.0.${id}:9101
 peers: [${IDS.map((each) => `${each}@10.0.0.${each}:9101`)}]
 allowPlaintext: true
+allowAnonymous: true
 usersFile: users.yaml
 logLevel: error
 store: { journalFileBytes: 4MiB }

@@ -268,7 +268,8 @@ export class BrokerSimulation implements World {
     const { host, port } = peers[id - 1]!;
     return {
       ...{ nodeId: id, clusterId: 'sim', dataDirectory: `/${host}`, listen: { host, port }, peers },
-      ...{ heartbeatMs: ELECTION_MS / 5, electionMs: ELECTION_MS, formatIfMissing: true, allowPlaintext: true },
+      ...{ heartbeatMs: ELECTION_MS / 5, electionMs: ELECTION_MS, formatIfMissing: true },
+      ...{ allowPlaintext: true, allowAnonymous: true },
       store: { journalFileBytes: 1024 * KIB, journalMaxBytes: 8192 * KIB, reserveBytes: 64 * KIB },
       ...this.#workload.nodeOptions,
       ...this.#workload.optionsOf?.(id),

@@ -1,6 +1,5 @@
 /** Checks a running cluster from this machine: it asks every node for its status, and tries every advertised address. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { isLoopback } from '../../listener/options.js';
 import { Admin } from '../../client/admin/admin.js';
 import type { ClusterDescription, NodeDescription } from '../../client/admin/topics.js';
 import { NATIVE_LISTENER } from '../../rpc/protocol.js';
@@ -9,7 +8,7 @@ import type { FindingCode } from '../../cluster/finding.js';
 import { findingsOf } from '../../cluster/reported-health.js';
 import type { NodeStatus } from '../../cluster/status.js';
 import { VarveError } from '../../errors/errors.js';
-import { formatAddress } from '../../input/address.js';
+import { formatAddress, isLoopback } from '../../input/address.js';
 import { readTlsCredentials, type TlsOptions } from '../../rpc/tls-credentials.js';
 import { plural } from '../reports/plural.js';
 import { type Probe, probe } from './address-probe.js';

@@ -1,6 +1,6 @@
 /** The cluster layout: each host's nodes, ports and directories. Later changes never give a node another id, port or directory. */
+import { isLoopback } from '../../input/address.js';
 import { posix } from 'node:path';
-import { isLoopback } from '../../listener/options.js';
 import { checkClusterId } from '../../cluster/node-options.js';
 import { VarveError } from '../../errors/errors.js';
 import { quoted } from '../../input/terminal-text.js';

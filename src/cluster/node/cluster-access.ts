@@ -19,6 +19,7 @@ import type { Cluster } from '../partition/cluster.js';
 import { type ChangeAccessOptions, ClusterQuotas } from './cluster-quotas.js';
 import { Watchers } from '../replica/watchers.js';
 import type { NodeSecurity } from '../../access/node-security.js';
+import { type OwnPort, refuseBypass, storedProtectionOf } from '../../access/open-port.js';
 
 export const ACCESS_CHANNEL = 'varve.access';
 /** How long an access change waits for a connected node to confirm that it has applied the change. */
@@ -32,6 +33,7 @@ export interface ClusterAccessParts {
   readonly cluster: Cluster;
   readonly controller: Controller;
   readonly security: NodeSecurity;
+  readonly port: OwnPort;
   /** The channel that asks another node to catch up with the controller's state. */
   readonly channel: Channel<null, null>;
   readonly onEvent: (event: NodeEvent) => void;
@@ -128,7 +130,7 @@ export class ClusterAccess {
 
   /**
    * Makes all of the changes, in order, or none. Resolves when they are in effect on every node that this one reaches.
-   * @throws VarveError INVALID_ARGUMENT; TIMEOUT, after which they may still take effect
+   * @throws VarveError INVALID_ARGUMENT; INVALID_CONFIG for the first user or rule if the node's own port would bypass it; TIMEOUT, after which they may still take effect
    */
   async change(changes: readonly AccessChange[], { by, origin = NO_CLIENT }: ChangeAccessOptions = {}): Promise<void> {
     await this.store(await toStoredChanges(changes), by?.names, origin);
@@ -162,6 +164,8 @@ export class ClusterAccess {
     await checkPatterns(wanted);
     await this.#catchUp();
     for (const change of wanted) this.#checkAgainstNode(change, wanted);
+    if (storedProtectionOf(this.#state) === undefined && wanted.some(protects))
+      refuseBypass(this.#parts.port, 'stored users and rules');
     const changes = [...this.#asStored(wanted), ...this.#keepAdmin(wanted, names)];
     if (changes.length === 0) return;
     await cluster.submit({ type: 'change-access', changes }, origin);
@@ -276,4 +280,13 @@ function told(change: StoredChange): NodeEvent['details'] {
   const { type, secrets, credential, ...rest } = change as StoredChange & { secrets?: unknown; credential?: unknown };
   const setsPassword = (secrets ?? credential) !== undefined;
   return { change: type, subject: printable(JSON.stringify(rest)), ...(setsPassword && { setsPassword }) };
+}
+
+/** Whether a change adds a user or a rule. */
+function protects(change: StoredChange): boolean {
+  return (
+    change.type === 'set-user' ||
+    change.type === 'add-rule' ||
+    (change.type === 'set-scram' && change.credential !== null)
+  );
 }

@@ -9,6 +9,7 @@ import { nodesOnDisk, nodesOnHost } from '../../controller/colocation.js';
 import type { DiskLocation } from '../../disk/disk-location.js';
 import { type BrokerSecurity, brokerSecurity } from '../../access/broker-security.js';
 import { NodeSecurity } from '../../access/node-security.js';
+import { bypassOf, refuseBypass, storedProtectionOf } from '../../access/open-port.js';
 import { NO_CLIENT, requireAwaited } from '../../concurrency/change-origin.js';
 import { checkCallback } from '../../errors/arguments.js';
 import { shortageText } from '../../disk/disk-errors.js';
@@ -29,7 +30,7 @@ import { checkHold } from '../control/feature-hold.js';
 import { ClusterClock } from '../clock/cluster-clock.js';
 import type { ControlPlane } from '../control/control-plane.js';
 import type { GroupStore } from '../group-store.js';
-import { found } from '../finding.js';
+import { type Finding, found } from '../finding.js';
 import { HEALING_CHANNEL } from '../healing.js';
 import { LastingFailures } from '../health/lasting-failures.js';
 import { isUnopened, lostReplicas, missingListeners, waitingMoves } from '../health/node-findings.js';
@@ -196,6 +197,7 @@ export class NodeCore {
     try {
       if (await this.store.sideFiles.read(UNFINISHED_FILE)) throw unfinished(this.options.dataDirectory);
       await this.#openReplicas();
+      refuseBypass(this.options, storedProtectionOf(this.plane.controller.state.access));
       this.replication.health.add(() => {
         this.#failures.keepUnopened((name) => isUnopened(node.cluster, node.replicas, name));
         return this.#failures.findings;
@@ -348,6 +350,7 @@ export class NodeCore {
       cluster: this.cluster,
       controller: this.plane.controller,
       security: this.nodeSecurity,
+      port: this.options,
       channel: this.#node.channel(ACCESS_CHANNEL),
       onEvent: this.options.onEvent,
     });
@@ -376,6 +379,12 @@ export class NodeCore {
     this.#nodesOnHost = count;
   }
 
+  /** A node that has learned of users or rules from its peers keeps running. */
+  #bypassFindings(): Finding[] {
+    const bypass = bypassOf(this.options, storedProtectionOf(this.plane.controller.state.access));
+    return found('port-open', bypass !== undefined, { detail: bypass ?? '' });
+  }
+
   /** Adds the findings of the parts above replication to the health report. */
   #watchHealth(healer: Healer): void {
     const { environment, cluster, tiering } = this.#node;
@@ -395,6 +404,7 @@ export class NodeCore {
       ...ofReadiness({ warnings: healer.warnings }, 'healing-blocked'),
       ...ofReadiness({ warnings: this.nodeSecurity.warnings }, 'logins-failing'),
       ...ofReadiness({ warnings: this.nodeSecurity.refusals }, 'files-refused'),
+      ...this.#bypassFindings(),
       // The memory alarm is only a warning, since consumers must still connect to end it.
       ...found('memory-alarm', this.memory.alarm !== undefined, { detail: this.memory.alarm ?? '' }),
       ...waitingMoves(this.plane),

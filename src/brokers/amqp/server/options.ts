@@ -1,7 +1,8 @@
 /** The options of an AMQP listener. */
+import { isLoopback } from '../../../input/address.js';
 import { VarveError } from '../../../main.js';
 import { BODY_BYTES_CEILING, MAX_BODY_BYTES } from '../../../queue/main.js';
-import { isLoopback, type ListenerOptions } from '../../../listener/options.js';
+import type { ListenerOptions } from '../../../listener/options.js';
 import { DEFAULT_TOTAL_BYTES } from '../../../listener/resources.js';
 import { SHORT_STRING_BYTES_MAX } from '../../../exchange/format/bytes.js';
 import { DEFAULT_VHOST } from '../../../exchange/routing/names.js';
