@@ -229,6 +229,16 @@ test('importing an export restores every declaration, and changes nothing if the
   await fc.assert(property, { numRuns: RUNS, seed: Number(process.env['PROPERTY_SEED'] ?? 6), endOnFailure: true });
 });
 
+test("an export leaves out the queue of a job queue's failures, which the engine creates", async () => {
+  const queues = await openQueues(cluster.node(1));
+  const { queue } = await queues.declare('mail');
+  await queues.publish('mail', { body: 'a' });
+  await (await queues.get(queue)).delivery.reject();
+  await until('the failed job', () => queues.topology.queue('mail/failed') !== undefined);
+  const names = (await http('/api/definitions')).json.queues.map(({ name }) => name);
+  expect(names.filter((name) => name.startsWith('mail'))).toEqual(['mail']);
+});
+
 test('a queue created in the console can be redeclared over AMQP with the same arguments or none, but not with different ones', async () => {
   await http('/v1/queue/create', { queue: 'failed' });
   await http('/v1/queue/create', {

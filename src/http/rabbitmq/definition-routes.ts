@@ -9,6 +9,7 @@ import { declaringNodeOf, isStream } from '../../exchange/routing/queue-declarat
 import { retentionOf } from '../../exchange/streams/retention.js';
 import { topicOf } from '../../exchange/streams/topics.js';
 import { COMPATIBLE_VERSION } from '../../exchange/virtual-host.js';
+import { sourceOf } from '../../queue/contract/job-queues.js';
 import { VERSION } from '../../cluster/version.js';
 import { applyDeclarations } from '../../declarations/apply.js';
 import type { Plan } from '../../declarations/declarations.js';
@@ -71,9 +72,14 @@ export const definitionRoutes: Routes = {
   'POST /definitions/:vhost': (request) => apply(planInVhost(request.body, request.path.vhost), request),
 };
 
-/** Exclusive queues belong to their connections, and are left out with their bindings. */
+/**
+ * Exclusive queues belong to their connections, and are left out with their bindings. So are the queues that the engine has created for
+ * failed jobs: an imported one would not be covered by its source's rights.
+ */
 async function contentsOf(request: Request): Promise<Record<string, object[]>> {
-  const queues = (await knownQueues(request)).filter(({ isExclusive }) => !isExclusive);
+  const queues = (await knownQueues(request)).filter(
+    ({ isExclusive, queue }) => !isExclusive && sourceOf(queue) === undefined,
+  );
   return {
     parameters: [],
     policies: (await policiesOf(request)).map(policyDefinition),
