@@ -6,13 +6,14 @@ const CONSUMER = { prefetch: 0, priority: 0, isExclusive: false, limit: 100 };
 const DEAD_LETTER = { deadLetter: { router: 'r' } };
 
 export function shardScript(log) {
+  const sinceLevel13 = log.level >= 13 ? [jobs] : [];
   // A release takes commands before it has raised the version, too.
   const hasNewVersion = (log.machine.version ?? 1) > log.version;
   if (hasNewVersion) {
-    runCases(log, [deadLetters, singleConsumers, priorities, expiry, shapes]);
+    runCases(log, [deadLetters, singleConsumers, priorities, expiry, shapes, ...sinceLevel13]);
     log.upgrade();
   }
-  runCases(log, [deadLetters, singleConsumers, priorities, expiry, shapes, producers]);
+  runCases(log, [deadLetters, singleConsumers, priorities, expiry, shapes, producers, ...sinceLevel13]);
   if (hasNewVersion && log.version <= 4) runCases(log, [work]);
 }
 
@@ -45,6 +46,22 @@ function deadLetters(log, { declare, publish }) {
   move([full], 2, false, true);
   move([full], 3, true, true);
   move([full], 4);
+}
+
+function jobs(log, { declare, publish }) {
+  const queue = declare({ maxLength: 2 });
+  const publishJob = (id, digest) => publish([queue], { id }, true, true, digest);
+  for (const [id, digest] of [
+    ['a', 1],
+    ['a', 1],
+    ['a', 2],
+    ['b', 3],
+    ['c', 4],
+  ])
+    publishJob(id, digest);
+  log.submit(['settle', [[1000, [log.submit(['get', queue, 1]).delivery], true]]]);
+  log.submit(['revise', queue, { revision: 1, maxLength: 5 }]);
+  if (log.version >= 7) log.submit(['removeJob', queue, 'b']);
 }
 
 function singleConsumers(log, { declare, publish }) {
