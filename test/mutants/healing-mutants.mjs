@@ -89,4 +89,11 @@ export const healingMutants = [
     changes: [['2 * absent.length >= wanted.length', 'false']],
     killer: moved('no majority'),
   },
+  {
+    name: 'default-growth-fills-disk',
+    says: 'growth that nobody has asked for leaves less than a fifth of a disk free',
+    file: 'src/cluster/moves/copy-room.ts',
+    changes: [['leavesAmple ? AMPLE_FREE : 0', '0']],
+    killer: { files: ['test/cluster/moves/default-growth.test.ts'], test: 'a fifth' },
+  },
 ];

@@ -43,6 +43,13 @@ export const mqttMutants = [
     killer: { files: ['test/brokers/mqtt/fences.test.ts'], test: 'fences it' },
   },
   {
+    name: 'mqtt-returned-session-expired',
+    says: "the operator's limit ends a session whose client has been back since the leader looked",
+    file: 'src/brokers/mqtt/machine.ts',
+    changes: [['session?.connection !== connection || session.holder !== undefined', 'session === undefined']],
+    killer: { files: ['test/brokers/mqtt/session-expiry.test.ts'], test: 'spares a client' },
+  },
+  {
     name: 'mqtt-subscriptions-unfenced',
     says: 'a replaced connection changes subscriptions',
     file: 'src/brokers/mqtt/subscriptions.ts',
