@@ -543,4 +543,11 @@ export const clusterMutants = [
     ],
     killer: { files: ['test/cluster/replica/leader-changes.test.ts'], test: 'is being elected for' },
   },
+  {
+    name: 'open-port-starts-with-stored-rules',
+    says: 'a node whose own port is open starts although the cluster has stored users or rules',
+    file: 'src/cluster/node/node-core.ts',
+    changes: [['refuseBypass(this.options, storedProtectionOf(this.plane.controller.state.access));', '']],
+    killer: { files: ['test/security/open-port.test.ts'], test: 'does not start again' },
+  },
 ];

@@ -417,13 +417,6 @@ const REMOVED = [
 ];
 
 export const rightsMutants = [
-  {
-    name: 'open-port-starts-with-stored-rules',
-    says: 'a node whose own port is open starts although the cluster has stored users or rules',
-    file: 'src/cluster/node/node-core.ts',
-    changes: [['refuseBypass(this.options, storedProtectionOf(this.plane.controller.state.access));', '']],
-    killer: { files: ['test/security/open-port.test.ts'], test: 'does not start again' },
-  },
   ...CHECKS,
   ...REMOVED.map(([name, file, check, test]) => [name, file, check, '', test]),
 ].map(([name, file, check, replacement, test]) => ({
