@@ -115,7 +115,7 @@ export type {
   TopicSummary,
 } from './client/admin/topics.js';
 export { Node } from './cluster/node/node.js';
-export type { ObjectBody, ObjectStore, StoredObject } from './objects/object-store.js';
+export type { ObjectBody, ObjectCallOptions, ObjectStore, StoredObject } from './objects/object-store.js';
 export type { NodeEvent } from './diagnostics/node-event.js';
 export type {
   Address,

@@ -4,7 +4,7 @@
  */
 import { randomBytes } from 'node:crypto';
 import { VarveError } from '../errors/errors.js';
-import { bodyOf, type ObjectStore, unavailable } from '../objects/object-store.js';
+import { bodyOf, type ObjectStore, type StoredObject, unavailable } from '../objects/object-store.js';
 import type { BackupTarget } from './backup-target.js';
 import { ChunkSink } from './chunk-sink.js';
 import { fileOf, isWhole, versioned } from './manifest.js';
@@ -12,6 +12,7 @@ import {
   type Chunk,
   CHUNKS,
   isUnreadable,
+  isUsable,
   keyOf,
   listChunks,
   listRecords,
@@ -37,17 +38,17 @@ export async function storeTarget(
   signal: AbortSignal | undefined,
 ): Promise<BackupTarget> {
   const startedMs = Date.now();
-  const { id, earlier, unfinished, sizes } = await beginBackup(store, clusterId);
+  const { id, earlier, unfinished, listed } = await beginBackup(store, clusterId);
 
   let uploadedBytes = 0;
   const shared = {
     id,
-    exists: (chunk: Chunk): boolean => sizes.get(keyOf(chunk)) === chunk.bytes,
+    exists: (chunk: Chunk): boolean => isUsable(chunk, listed),
     leftOver: (chunk: Chunk): Chunk | undefined =>
       unfinished.map((backup) => ({ ...chunk, backup })).find(shared.exists),
     async upload(chunk: Chunk, bytes: Buffer): Promise<void> {
       await patiently(() => store.put(keyOf(chunk), bodyOf(bytes), signal && { signal }), signal);
-      sizes.set(keyOf(chunk), bytes.length);
+      listed.set(keyOf(chunk), { key: keyOf(chunk), size: bytes.length, modifiedMs: Date.now() });
       uploadedBytes += bytes.length;
     },
   };
@@ -64,7 +65,11 @@ export async function storeTarget(
       if (Date.now() - startedMs > RUNNING_MS_MAX - CLOCK_MARGIN_MS)
         throw new VarveError('TIMEOUT', 'the backup took more than 6 days, so pruning may have deleted its chunks');
       const dropped = (key: string): VarveError =>
-        unavailable(store.location, 'finish the backup', `${key} was written, but is missing or has another size`);
+        unavailable(
+          store.location,
+          'finish the backup',
+          `${key} was written, but is missing, archived or of another size`,
+        );
       const missing = missingChunk(chunks, await patiently(() => listChunks(store)));
       if (missing !== undefined) throw dropped(keyOf(missing));
       // If this write fails, the manifest may still reach the store, so the `running` record is kept to protect its chunks.
@@ -87,8 +92,8 @@ interface Beginning {
   readonly earlier: StoredBackup['chunks'];
   /** The ids of the unfinished backups whose chunks may be reused. */
   readonly unfinished: readonly string[];
-  /** The sizes of all chunks in the store, by key. */
-  readonly sizes: Map<string, number>;
+  /** All chunks in the store, by key. */
+  readonly listed: Map<string, StoredObject>;
 }
 
 /**
@@ -102,14 +107,14 @@ async function beginBackup(store: ObjectStore, clusterId: string): Promise<Begin
     const logs = bases.toReversed().flatMap(({ chunks }) => Object.entries(chunks));
     const earlier = Object.fromEntries(logs.filter(([, chunks]) => chunks.length > 0));
     const running = [...(await listRecords(store, RUNNING)).keys()];
-    const sizes = new Map([...(await listChunks(store))].map(([key, { size }]) => [key, size]));
-    const leftOvers = [...sizes.keys()].filter((key) => running.some((other) => key.startsWith(`${CHUNKS}${other}/`)));
+    const listed = await listChunks(store);
+    const leftOvers = [...listed.keys()].filter((key) => running.some((other) => key.startsWith(`${CHUNKS}${other}/`)));
     const held = [...Object.values(earlier).flat().map(keyOf), ...leftOvers];
     await writeRecord(store, recordKey(RUNNING, id), { held });
     // Only a record that still exists has protected its chunks until now.
     const [stillRunning, finished] = [await listRecords(store, RUNNING), await listRecords(store, MANIFESTS)];
     const unfinished = running.filter((other) => stillRunning.has(other));
-    if (bases.every((base) => finished.has(base.id))) return { id, earlier, unfinished, sizes };
+    if (bases.every((base) => finished.has(base.id))) return { id, earlier, unfinished, listed };
     await release(store, id);
   }
 }

@@ -9,7 +9,8 @@
  */
 import { systemEnvironment } from '../system/environment.js';
 import { VarveError } from '../errors/errors.js';
-import { bodyOf, type ObjectStore, type StoredObject } from '../objects/object-store.js';
+import { bodyOf, type ObjectStore, OUTAGE_RETRY, type StoredObject } from '../objects/object-store.js';
+import { S3Error } from '../objects/s3-errors.js';
 import { retry } from '../concurrency/retry.js';
 import { type BackupManifest, decodeManifest, describeGaps, encodeSealed } from './manifest.js';
 
@@ -18,8 +19,6 @@ export const MANIFESTS = 'backups/manifests/';
 export const RUNNING = 'backups/running/';
 /** An unfinished backup is protected from pruning for this long. */
 export const RUNNING_MS_MAX: number = 7 * 24 * 3600 * 1000;
-/** A backup or restore retries for this long while the store is unavailable. */
-const OUTAGE_MS_MAX = 60_000;
 
 export interface Chunk {
   /** The id of the backup that uploaded the chunk. */
@@ -61,28 +60,30 @@ export function chunkKeysOf({ chunks }: StoredBackup): string[] {
   return Object.values(chunks).flat().map(keyOf);
 }
 
-/** The chunks in the store, by key. */
+/** The chunks in the store, by key. Archived ones are among them, or pruning would never delete those. */
 export async function listChunks(store: ObjectStore): Promise<Map<string, StoredObject>> {
   const chunks = new Map<string, StoredObject>();
   for await (const object of store.list(CHUNKS)) if (object.key.startsWith(CHUNKS)) chunks.set(object.key, object);
   return chunks;
 }
 
-/** A chunk of a backup that is not listed with its size; undefined if the backup is whole. */
+/** Whether the store has a chunk with its size, and can read it. */
+export function isUsable(chunk: Chunk, listed: ReadonlyMap<string, StoredObject>): boolean {
+  const object = listed.get(keyOf(chunk));
+  return object?.size === chunk.bytes && object.isArchived !== true;
+}
+
+/** A chunk of a backup that is not usable; undefined if the backup is whole. */
 export function missingChunk(chunks: StoredBackup['chunks'], listed: Map<string, StoredObject>): Chunk | undefined {
   return Object.values(chunks)
     .flat()
-    .find((chunk) => listed.get(keyOf(chunk))?.size !== chunk.bytes);
+    .find((chunk) => !isUsable(chunk, listed));
 }
 
-/** Retries a call while the object store is unavailable. */
+/** Retries a call while a folder, or the store of a node that is asked, is unavailable. A request to S3 has had its repeats. */
 export function patiently<T>(call: () => Promise<T>, signal?: AbortSignal): Promise<T> {
-  const when = ({ code }: VarveError): boolean => code === 'OBJECT_STORE_UNAVAILABLE';
-  return retry(
-    systemEnvironment,
-    { when, timeoutMs: OUTAGE_MS_MAX, maxPauseMs: 5000, ...(signal && { signal }) },
-    call,
-  );
+  const when = (error: VarveError): boolean => error.code === 'OBJECT_STORE_UNAVAILABLE' && !(error instanceof S3Error);
+  return retry(systemEnvironment, { ...OUTAGE_RETRY, when, ...(signal && { signal }) }, call);
 }
 
 /** The ids in MANIFESTS or RUNNING, newest first, with the times at which they were written. */
@@ -99,11 +100,13 @@ export function writeRecord(store: ObjectStore, key: string, record: object): Pr
   return store.put(key, bodyOf(Buffer.from(encodeSealed(record))));
 }
 
-/** Reads an object from the store; undefined if it does not exist. */
+/** Reads an object from the store; undefined if it does not exist. @throws VarveError INVALID_BACKUP if it is archived */
 export function readObject(store: ObjectStore, key: string): Promise<Buffer | undefined> {
   return patiently(() => store.get(key)).catch((error: unknown) => {
     if (error instanceof VarveError && error.code === 'OBJECT_NOT_FOUND') return undefined;
-    throw error;
+    if (!(error instanceof S3Error && error.isArchived)) throw error;
+    const advice = "Restore the backup's objects from the archive, or use another backup";
+    throw new VarveError('INVALID_BACKUP', `${key} in ${store.location} is archived. ${advice}`);
   });
 }
 

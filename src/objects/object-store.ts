@@ -5,7 +5,11 @@
  * appears whole or not at all, and reads and listings see a `put` that has returned. Stored bytes may be corrupted: readers check them.
  * A store may also be the wrong one, lose objects, or acknowledge a `put` that it drops, so no local copy is deleted on a reply alone.
  */
+import type { RetryPolicy } from '../concurrency/retry.js';
 import { invariant, VarveError } from '../errors/errors.js';
+
+/** How long requests are repeated while a store is unavailable. */
+export const OUTAGE_RETRY: RetryPolicy = { timeoutMs: 60_000, maxPauseMs: 5000 };
 
 /** The bytes of an object to be stored. */
 export interface ObjectBody {
@@ -20,6 +24,17 @@ export interface StoredObject {
   readonly size: number;
   /** When the object was written, by the store's clock. On S3 it has whole seconds, and is the time at which a multipart upload began. */
   readonly modifiedMs: number;
+  /** Whether the object cannot be read until it is restored from an archive, such as S3's class GLACIER. Default false. */
+  readonly isArchived?: boolean;
+}
+
+/** The options of every call to an object store. */
+export interface ObjectCallOptions {
+  signal?: AbortSignal;
+  /** A store that calls this whenever bytes leave or arrive keeps a slow transfer from timing out. */
+  onProgress?: () => void;
+  /** A store that repeats a request calls this with the failure, so that a caller whose time runs out can name the cause. */
+  onRepeat?: (error: VarveError) => void;
 }
 
 /**
@@ -30,20 +45,16 @@ export interface ObjectStore {
   /** The store's URL, without secrets. */
   readonly location: string;
   /** Creates or replaces an object, atomically and durably. An error of `body.read` is passed on. */
-  put(key: string, body: ObjectBody, options?: { signal?: AbortSignal }): Promise<void>;
+  put(key: string, body: ObjectBody, options?: ObjectCallOptions): Promise<void>;
   /**
-   * Reads an object or a range of it. A range is cut off at the end of the object, and may be empty. A store that calls `onProgress`
-   * whenever bytes arrive keeps a slow download from timing out.
+   * Reads an object or a range of it. A range is cut off at the end of the object, and may be empty.
    * @throws VarveError OBJECT_NOT_FOUND
    */
-  get(
-    key: string,
-    options?: { position?: number; length?: number; signal?: AbortSignal; onProgress?: () => void },
-  ): Promise<Buffer>;
+  get(key: string, options?: ObjectCallOptions & { position?: number; length?: number }): Promise<Buffer>;
   /** The objects whose keys begin with `prefix`, in no particular order. */
-  list(prefix: string, options?: { signal?: AbortSignal }): AsyncIterable<StoredObject>;
+  list(prefix: string, options?: ObjectCallOptions): AsyncIterable<StoredObject>;
   /** Deletes objects. A missing key is not an error. After a failure, any of the keys may have been deleted. */
-  delete(keys: readonly string[], options?: { signal?: AbortSignal }): Promise<void>;
+  delete(keys: readonly string[], options?: ObjectCallOptions): Promise<void>;
 }
 
 export function bodyOf(bytes: Uint8Array): ObjectBody {
@@ -72,7 +83,8 @@ export class ObjectStoreError extends VarveError {
   /** The HTTP status of the store's answer, or 'missing' if an object that should exist does not. */
   readonly reason: number | 'missing' | undefined;
 
-  constructor(message: string, reason: ObjectStoreError['reason']) {
+  constructor(location: string, action: string, why: string, reason: ObjectStoreError['reason']) {
+    const message = `cannot ${action} in the object store ${location}: ${why}`;
     super('OBJECT_STORE_UNAVAILABLE', typeof reason === 'number' ? `${message} (HTTP ${reason})` : message);
     this.reason = reason;
   }
@@ -85,5 +97,5 @@ export function unavailable(
   why: string,
   reason?: ObjectStoreError['reason'],
 ): VarveError {
-  return new ObjectStoreError(`cannot ${action} in the object store ${location}: ${why}`, reason);
+  return new ObjectStoreError(location, action, why, reason);
 }

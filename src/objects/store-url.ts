@@ -3,7 +3,8 @@ import { fileURLToPath } from 'node:url';
 import { VarveError } from '../errors/errors.js';
 import { FileStore } from './file-store.js';
 import type { ObjectStore } from './object-store.js';
-import { type S3Address, S3Store } from './s3-store.js';
+import type { S3Address } from './s3-client.js';
+import { S3Store } from './s3-store.js';
 
 const NO_CREDENTIALS = 'a URL takes no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use a profile';
 

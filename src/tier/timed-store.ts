@@ -3,7 +3,13 @@ import { setMaxListeners } from 'node:events';
 import { abortable } from '../concurrency/abort.js';
 import { type Environment, type Timer, turn } from '../system/environment.js';
 import { VarveError } from '../errors/errors.js';
-import { type ObjectBody, type ObjectStore, type StoredObject, unavailable } from '../objects/object-store.js';
+import {
+  type ObjectBody,
+  type ObjectCallOptions,
+  type ObjectStore,
+  type StoredObject,
+  unavailable,
+} from '../objects/object-store.js';
 
 /** The read timeout is below the 30 s after which clients give up, so that they learn the cause. It counts from the last progress. */
 const READ_TIMEOUT_MS = 15_000;
@@ -35,8 +41,8 @@ export class TimedStore {
   }
 
   get(key: string, position: number, length: number): Promise<Buffer> {
-    return this.#call(`read ${key}`, READ_TIMEOUT_MS, (store, signal, onProgress) =>
-      store.get(key, { position, length, signal, onProgress }),
+    return this.#call(`read ${key}`, READ_TIMEOUT_MS, (store, options) =>
+      store.get(key, { position, length, ...options }),
     );
   }
 
@@ -49,22 +55,22 @@ export class TimedStore {
   }
 
   put(key: string, body: ObjectBody): Promise<void> {
-    return this.#call(`write ${key}`, WRITE_TIMEOUT_MS, (store, signal, onProgress) => {
+    return this.#call(`write ${key}`, WRITE_TIMEOUT_MS, (store, options) => {
       const read = (position: number, length: number): Promise<Uint8Array> => {
-        onProgress();
+        options.onProgress();
         return body.read(position, length);
       };
-      return store.put(key, { size: body.size, read }, { signal });
+      return store.put(key, { size: body.size, read }, options);
     });
   }
 
   list(prefix: string): Promise<StoredObject[]> {
-    return this.#call(`list ${prefix}`, WRITE_TIMEOUT_MS, async (store, signal, onProgress) => {
+    return this.#call(`list ${prefix}`, WRITE_TIMEOUT_MS, async (store, options) => {
       const objects: StoredObject[] = [];
-      for await (const object of store.list(prefix, { signal })) {
+      for await (const object of store.list(prefix, options)) {
         // A store that ignores the prefix must not get the objects of other partitions deleted.
         if (!object.key.startsWith(prefix)) throw new Error(`the reply names ${object.key}`);
-        if (objects.push(object) % 100 === 0) onProgress();
+        if (objects.push(object) % 100 === 0) options.onProgress();
       }
       return objects;
     });
@@ -73,14 +79,14 @@ export class TimedStore {
   async delete(keys: readonly string[]): Promise<void> {
     for (let at = 0; at < keys.length; at += KEYS_PER_DELETE) {
       const some = keys.slice(at, at + KEYS_PER_DELETE);
-      await this.#call(`delete ${some[0]}`, WRITE_TIMEOUT_MS, (store, signal) => store.delete(some, { signal }));
+      await this.#call(`delete ${some[0]}`, WRITE_TIMEOUT_MS, (store, options) => store.delete(some, options));
     }
   }
 
   async #call<T>(
     action: string,
     timeoutMs: number,
-    call: (store: ObjectStore, signal: AbortSignal, onProgress: () => void) => Promise<T>,
+    call: (store: ObjectStore, options: Required<ObjectCallOptions>) => Promise<T>,
   ): Promise<T> {
     const { environment, closing, location } = this;
     closing.throwIfAborted();
@@ -88,7 +94,12 @@ export class TimedStore {
       throw new VarveError('OBJECT_STORE_UNAVAILABLE', 'this node has no object store: start it with --object-store');
     const ended = new AbortController();
     const onClose = (): void => ended.abort(closing.reason);
-    const onTimeout = (): void => ended.abort(unavailable(location, action, `no answer in ${timeoutMs / 1000} s`));
+    let lastFailure: VarveError | undefined;
+    const onRepeat = (error: VarveError): void => {
+      lastFailure = error;
+    };
+    const onTimeout = (): void =>
+      ended.abort(lastFailure ?? unavailable(location, action, `no answer in ${timeoutMs / 1000} s`));
     let timer: Timer | undefined = environment.after(timeoutMs, onTimeout);
     const onProgress = (): void => {
       environment.cancel(timer);
@@ -97,7 +108,7 @@ export class TimedStore {
     closing.addEventListener('abort', onClose);
     try {
       // A custom store may ignore the signal, or throw errors of its own.
-      return await abortable(call(this.#store, ended.signal, onProgress), ended.signal);
+      return await abortable(call(this.#store, { signal: ended.signal, onProgress, onRepeat }), ended.signal);
     } catch (error) {
       throw error instanceof VarveError ? error : unavailable(location, action, String(error));
     } finally {

@@ -12,11 +12,15 @@ const mib = (bytes: number): string => `${(bytes / 2 ** 20).toFixed(1)} MiB`;
 /** Checks that the object store answers. Failure is only a warning, since the service may use other credentials. */
 export async function checkObjectStore(store: ObjectStore, timeoutMs: number): Promise<Finding> {
   const signal = AbortSignal.timeout(timeoutMs);
+  let lastFailure = `${store.location} did not answer in ${timeoutMs} ms`;
+  const onRepeat = ({ message }: Error): void => {
+    lastFailure = message;
+  };
   try {
-    for await (const _ of store.list('tiered/', { signal })) break;
+    for await (const _ of store.list('tiered/', { signal, onRepeat })) break;
     return ok(CHECK, `${store.location} can be listed from this shell`);
   } catch (error) {
-    const message = signal.aborted ? `${store.location} did not answer in ${timeoutMs} ms` : (error as Error).message;
+    const message = signal.aborted ? lastFailure : (error as Error).message;
     return warning(CHECK, message, "Check the URL and the network, and run this with the node's AWS_* variables.");
   }
 }
