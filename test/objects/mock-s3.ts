@@ -1,4 +1,4 @@
-/** A loopback mock of the S3 requests that Varve makes, with S3's limits. It checks body hashes, not signatures. */
+/** A loopback mock of the S3 requests that Varve makes, with S3's limits. It checks body hashes, not signatures. s3-conditions.ts makes it difficult. */
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
@@ -7,6 +7,7 @@ import { onTestFinished, vi } from 'vitest';
 export const SECRET = 'mock-secret-key';
 export const TOKEN = 'mock-session-token';
 const PAGE_KEYS = 2;
+const PIECE_BYTES = 64 * 1024;
 
 const tag = (name: string, text: unknown) => `<${name}>${String(text).replaceAll('&', '&amp;')}</${name}>`;
 const tagged = (name: string, xml: Buffer) =>
@@ -21,6 +22,10 @@ export class MockS3 {
   readonly objects = new Map<string, Buffer>();
   readonly uploads = new Map<string, Buffer[]>();
   readonly undeletable = new Set<string>();
+  /** The storage classes other than STANDARD, by key. */
+  readonly classes = new Map<string, string>();
+  /** Awaited for each piece of an upload or a download. */
+  carry: (bytes: number) => unknown = () => {};
   /** A hook that returns true if it has handled the request. `serve` sends the normal response. */
   intercept: (request: IncomingMessage, response: ServerResponse, serve: () => void) => unknown = () => false;
   url = '';
@@ -36,8 +41,13 @@ export class MockS3 {
     vi.stubEnv('AWS_SECRET_ACCESS_KEY', SECRET);
     vi.stubEnv('AWS_SESSION_TOKEN', TOKEN);
     const mock = new MockS3();
-    const server = createServer(async (request, response) => {
-      const body = Buffer.concat(await request.toArray().catch(() => []));
+    const server = createServer({ requestTimeout: 0 }, async (request, response) => {
+      const pieces = request.map(async (piece) => {
+        await mock.carry(piece.length);
+        return piece;
+      });
+      const body = await pieces.toArray().then(Buffer.concat, () => undefined);
+      if (body === undefined) return;
       const serve = () => mock.#serve(request, body, response);
       if (!mock.intercept(request, response, serve)) serve();
     });
@@ -72,12 +82,27 @@ export class MockS3 {
     if (method === 'DELETE' && this.objects.delete(key)) return response.writeHead(204).end();
     const object = this.objects.get(key);
     if (object === undefined) return refuse(response, 404, 'NoSuchKey');
-    if (headers.range === undefined) return response.end(object);
+    if (['GLACIER', 'DEEP_ARCHIVE'].includes(this.classes.get(key)!))
+      return refuse(response, 403, 'InvalidObjectState');
+    if (headers.range === undefined)
+      return this.#send(response.writeHead(200, { 'content-length': object.length }), object);
     const [, first, last] = /(\d+)-(\d*)/.exec(headers.range)!;
     const range = object.subarray(Number(first), last === '' ? undefined : Number(last) + 1);
     if (range.length === 0) return refuse(response, 416, 'InvalidRange');
     const contentRange = `bytes ${first}-${Number(first) + range.length - 1}/${object.length}`;
-    return response.writeHead(206, { 'content-range': contentRange, 'content-length': range.length }).end(range);
+    return this.#send(
+      response.writeHead(206, { 'content-range': contentRange, 'content-length': range.length }),
+      range,
+    );
+  }
+
+  async #send(response: ServerResponse, bytes: Buffer): Promise<void> {
+    for (let at = 0; at < bytes.length && !response.destroyed; at += PIECE_BYTES) {
+      const piece = bytes.subarray(at, at + PIECE_BYTES);
+      await this.carry(piece.length);
+      response.write(piece);
+    }
+    response.end();
   }
 
   #servePart(method: string, key: string, query: URLSearchParams, body: Buffer, response: ServerResponse): unknown {
@@ -101,7 +126,7 @@ export class MockS3 {
     const keys = [...this.objects.keys()].filter((key) => key.startsWith(query.get('prefix')!) && key > after).sort();
     const contents = keys.slice(0, PAGE_KEYS).map((key) => {
       const facts = tag('Size', this.objects.get(key)!.length) + tag('LastModified', new Date().toISOString());
-      return `<Contents>${tag('Key', key)}${facts}</Contents>`;
+      return `<Contents>${tag('Key', key)}${facts}${tag('StorageClass', this.classes.get(key) ?? 'STANDARD')}</Contents>`;
     });
     const hasMore = keys.length > PAGE_KEYS;
     const next = hasMore ? tag('NextContinuationToken', keys[PAGE_KEYS - 1]) : '';

@@ -2,11 +2,15 @@ import { IncomingMessage } from 'node:http';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { readObject } from '../../src/backup/stored-backups.js';
 import { bodyOf } from '../../src/objects/object-store.js';
 import { S3Store } from '../../src/objects/s3-store.js';
 import { openObjectStore, parseS3Url } from '../../src/objects/store-url.js';
+import { systemEnvironment } from '../../src/system/environment.js';
+import { TimedStore } from '../../src/tier/timed-store.js';
 import { sized } from '../size.js';
 import { MockS3, refuse, SECRET, TOKEN } from './mock-s3.js';
+import { SLOW_LINK_BYTES_PER_MS } from './s3-conditions.js';
 import { keysOf, testStoreContract, text } from './store-contract.js';
 
 const TWO_PARTS = bodyOf(Buffer.alloc(8 * 2 ** 20 + 1));
@@ -51,6 +55,69 @@ describe('a store on S3', () => {
     mock.intercept = (_, response) => faults.shift()?.(response);
     await store.put('a', text('1'));
     expect([faults.length, String(await store.get('a'))]).toEqual([0, '1']);
+  });
+
+  /** Lets each request take this long by the clock, without waiting. */
+  function takeMs(mock: MockS3, ms: number) {
+    const now = performance.now.bind(performance);
+    let requests = 0;
+    const clock = vi.spyOn(performance, 'now').mockImplementation(() => now() + requests * ms);
+    onTestFinished(() => clock.mockRestore());
+    const { intercept } = mock;
+    mock.intercept = (...all) => ++requests && intercept(...all);
+    return () => requests;
+  }
+
+  test.each([
+    [403, 'AccessDenied', 1],
+    [503, 'SlowDown', 3],
+  ])('a backup sends a request that gets %i %s %i times, if each takes 25 s', async (status, code, count) => {
+    const { mock, store } = await start();
+    mock.intercept = (_, response) => refuse(response, status, code);
+    const requests = takeMs(mock, 25_000);
+    await expect(readObject(store, 'a')).rejects.toMatchObject(failure(code));
+    expect(requests()).toBe(count);
+  });
+
+  test('the time in which bytes arrived does not count as an outage', async () => {
+    const { mock, store } = await start();
+    await store.put('a', text('whole'));
+    let cut = () => {};
+    mock.intercept = (_, response) => {
+      if (requests() > 2) return false;
+      cut = () => response.destroy();
+      response.writeHead(200, { 'content-length': 5 }).write('who');
+      return true;
+    };
+    const requests = takeMs(mock, 70_000);
+    expect(String(await store.get('a', { onProgress: () => cut() }))).toBe('whole');
+  });
+
+  test('a node that gives up names what the store has answered', async () => {
+    const { mock, store } = await start();
+    let expire = () => {};
+    const timed = new TimedStore(store, { ...systemEnvironment, after: (_, task) => void (expire = task) });
+    let requests = 0;
+    mock.intercept = (_, response) => (++requests === 2 ? (expire() ?? true) : refuse(response, 503, 'SlowDown'));
+    await expect(timed.get('a', 0, 1)).rejects.toMatchObject({ ...failure('SlowDown'), reason: 503 });
+  });
+
+  test('four segments get through 5 Mbit/s, by a clock that follows the bytes', async () => {
+    const { mock, store } = await start();
+    const timers = new Set<{ at: number; task: () => void }>();
+    let now = 0;
+    const clock = vi.spyOn(performance, 'now').mockImplementation(() => now);
+    onTestFinished(() => clock.mockRestore());
+    mock.carry = (bytes) => {
+      now += bytes / SLOW_LINK_BYTES_PER_MS;
+      for (const timer of timers) if (timer.at <= now && timers.delete(timer)) timer.task();
+      return nextTurn();
+    };
+    const after = (ms, task) => [...timers.add({ at: now + ms, task })].at(-1);
+    const timed = new TimedStore(store, { ...systemEnvironment, after, cancel: (timer) => timers.delete(timer) });
+    const segment = bodyOf(Buffer.alloc(24 * 2 ** 20));
+    await Promise.all(['a', 'b', 'c', 'd'].map((key) => timed.put(key, segment)));
+    expect([...mock.objects.values()].map(({ length }) => length)).toEqual(Array(4).fill(segment.size));
   });
 
   test('aborts a multipart upload whose completion reports an error with status 200', async () => {
@@ -109,6 +176,7 @@ describe('a store on S3', () => {
 
   test.each([
     ['stalls', 'TimeoutError', (response) => response.writeHead(200, { 'content-length': 9 }).write('part')],
+    ['does not implement it', 'HTTP 501', (response) => refuse(response, 501, 'NotImplemented')],
     ['ignores the range', 'ignored the requested range', (response) => response.end('whole')],
     ['has no such bucket', 'NoSuchBucket', (response) => refuse(response, 404, 'NoSuchBucket')],
   ])('a read fails if the server %s', async (name, cause, answer) => {
