@@ -3,6 +3,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { CONTROLLER_LOG } from '../cluster/node-options.js';
+import { agedUntil } from '../cluster/retention-pause.js';
 import { ControllerState } from '../controller/controller-state.js';
 import { batchesOf } from '../journal/configuration-history.js';
 import { stampAt } from '../record/control-batch.js';
@@ -27,13 +28,19 @@ export async function backedUpTopics(backup: OpenBackup): Promise<Map<string, To
   const saved = new Map(logs.map((log) => [fileOf(log), log]));
   const state = await controllerOf(backup);
   const sources = new Map<string, TopicSource | TableSource>();
-  for (const { name, topicId, partitions, settings, holdsMachine } of state.topics.values()) {
+  for (const topic of state.topics.values()) {
+    const { name, topicId, partitions, settings, holdsMachine } = topic;
     if (isEssential(name) || chosen?.includes(name) === false) continue;
     const replicas = state.placementOf(topicId, 0)?.replicas ?? partitions[0]!;
+    const count =
+      state.moves.recoveringReplicasOf({ topicId, partition: 0 }) || new Set(replicas.map(([id]) => id)).size;
     const source = {
       origin: `topic ${name} in the backup of cluster ${clusterId} as of ${startedAt}`,
       settings,
-      replicas: state.moves.recoveringReplicasOf({ topicId, partition: 0 }) || new Set(replicas.map(([id]) => id)).size,
+      replicas: count,
+      // A topic that began with several replicas has a single one only because it was moved there.
+      isUnreplicated: count === 1 && (topic.isUnreplicated === true || partitions[0]!.length > 1),
+      agedUntil: agedUntil(topic, Date.parse(startedAt)),
     };
     const own = partitions.map((_, partition) => saved.get(fileOf({ topicId, partition })));
     if (settings['machine'] === TABLE_MACHINE && own[0] !== undefined)

@@ -12,6 +12,7 @@ import { staticTopicId } from '../cluster/control/topic-id.js';
 import { CONTROLLER_LOG, POSITIONS_LOG, type ResolvedTopic } from '../cluster/node-options.js';
 import { skipsLostOffsets } from '../cluster/offsets-after-loss.js';
 import { isTiered } from '../cluster/partition-settings.js';
+import { agedUntil, expiresByAge, pauseProperties } from '../cluster/retention-pause.js';
 import { ControllerState } from '../controller/controller-state.js';
 import type { TopicRecord, TopicSettings } from '../controller/records.js';
 import { PositionState } from '../controller/position-state.js';
@@ -30,7 +31,7 @@ import { type OpenBackup, openBackup } from './verify-backup.js';
 export interface RestoreOptions {
   /** The directory of the backup, or the URL of the object store that has it. */
   readonly directory: string;
-  /** The id of a backup in the object store. Default: the newest. */
+  /** The id of a backup in the object store. Default: the newest complete one, if it replaces all older ones. */
   readonly backup?: string;
   /** The new node's data directory, which must be missing or empty. */
   readonly dataDirectory: string;
@@ -38,7 +39,7 @@ export interface RestoreOptions {
   readonly clusterId: string;
   /** The id of the new cluster's first node. Default 1. */
   readonly nodeId?: number;
-  /** Removes `retentionMs` and `retentionBytes` from all topics, so that the records of an old backup do not expire. Default false. */
+  /** Removes `retentionMs` and `retentionBytes` from all topics. Default false: records keep the time that they had left at the backup. */
   readonly clearRetention?: boolean;
   /** Called when a partition has been restored. */
   readonly onProgress?: (log: BackupLog) => void;
@@ -151,7 +152,8 @@ async function restoreInto(store: Store, backup: OpenBackup, options: RestoreOpt
     const restored = chosen.map((topic) => {
       const topicId = newIds.get(topic.topicId)!;
       const isRecorded = hasMachines && topicId !== topic.topicId;
-      return { ...(clearRetention ? withoutRetention(topic) : topic), ...(isRecorded && withFormerId(topic)), topicId };
+      const kept = withPause(clearRetention ? withoutRetention(topic) : topic, manifest);
+      return { ...kept, ...(isRecorded && withFormerId(kept)), topicId };
     });
     state.restore({ ...snapshot, topics: restored, members: [] });
   });
@@ -179,6 +181,13 @@ export async function copyInto(log: Log, backup: OpenBackup, source: BackupLog):
 function withFormerId({ topicId, properties = {} }: TopicRecord): Pick<TopicRecord, 'properties'> {
   const formerIds = [properties['formerIds'], topicId].filter((ids) => ids !== undefined).join(' ');
   return { properties: { ...properties, formerIds } };
+}
+
+/** Pauses retention by age. A configured topic may get that from the new nodes' configuration, whatever its record says. */
+function withPause(topic: TopicRecord, { startedAt }: BackupManifest): TopicRecord {
+  if (!expiresByAge(topic.settings) && !topic.isConfigured) return topic;
+  const pause = pauseProperties(agedUntil(topic, Date.parse(startedAt)), Date.now());
+  return { ...topic, properties: { ...topic.properties, ...pause } };
 }
 
 /** Removes a topic's retention, and marks the topic as altered so that the node configuration does not set it again. */

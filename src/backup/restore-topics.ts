@@ -3,11 +3,14 @@
  * in, so no other topic can be written to. Its batches then go through its leaders, which replicate and upload them as usual.
  */
 import { requireRoom } from '../client/admin/disk-room.js';
-import { alterTopic, createTopic, deleteTopic, listTopics } from '../client/admin/topics.js';
+import { alterTopic, type ClusterDescription, createTopic, deleteTopic, listTopics } from '../client/admin/topics.js';
 import { ClusterClient } from '../client/cluster-client.js';
 import type { ClientOptions } from '../client/options.js';
 import { resolveClientOptions } from '../client/resolved-options.js';
 import { isTiered, RESTORED, RESTORING } from '../cluster/partition-settings.js';
+import { expiresByAge, pauseProperties } from '../cluster/retention-pause.js';
+import type { TopicProperties } from '../controller/records.js';
+import { supports } from '../conventions/features.js';
 import { VarveError } from '../errors/errors.js';
 import { inParallel } from '../concurrency/in-parallel.js';
 import { resolveLogOptions } from '../log/resolved-options.js';
@@ -54,8 +57,11 @@ export async function restoreTopics(options: TopicRestoreOptions): Promise<Resto
         onProgress?.(readBytes, totalBytes);
       });
       left.set(topic, left.get(topic)! - 1);
-      const properties = { [RESTORING]: null, [RESTORED]: topics.get(topic)!.origin };
-      if (left.get(topic) === 0) await alterTopic(cluster, topic, { properties });
+      if (left.get(topic) !== 0) return;
+      const whole = topics.get(topic)!;
+      await alterTopic(cluster, topic, {
+        properties: { [RESTORING]: null, [RESTORED]: whole.origin, ...pauseOf(whole) },
+      });
     });
     const [deleted] = [...left].find(([, count]) => count > 0) ?? [];
     if (deleted !== undefined)
@@ -74,21 +80,31 @@ async function prepare(
   topics: TopicRestoreOptions['topics'],
   clearRetention: boolean,
 ): Promise<string[]> {
-  const { nodes } = await admin.describeCluster();
-  const existing = new Map((await listTopics(cluster, [...topics.keys()])).map((each) => [each.name, each.properties]));
-  for (const [name, properties] of existing)
+  const description = await admin.describeCluster();
+  const existing = new Map((await listTopics(cluster, [...topics.keys()])).map((each) => [each.name, each]));
+  for (const [name, { properties }] of existing)
     requireSameOrigin(name, properties[RESTORING] ?? properties[RESTORED], topics.get(name)!);
+  const unfinished = [...topics.keys()].filter((name) => existing.get(name)?.properties[RESTORED] === undefined);
+  const settingsOf = (name: string): TopicSource['settings'] =>
+    // The cluster's default settings must not delete what the source has kept.
+    existing.get(name)?.settings ?? {
+      ...NO_RETENTION,
+      cleanup: 'delete',
+      ...topics.get(name)!.settings,
+      ...(clearRetention && NO_RETENTION),
+    };
+  const expiring = unfinished.filter((name) => expiresByAge(settingsOf(name)));
+  requirePause(description, expiring);
   const created: string[] = [];
   try {
-    for (const [name, { origin, settings, replicas, partitions }] of topics) {
+    for (const [name, source] of topics) {
       if (existing.has(name)) continue;
       await createTopic(cluster, name, {
-        // The cluster's default settings must not delete what the source has kept.
-        ...{ ...NO_RETENTION, cleanup: 'delete', ...settings, ...(clearRetention && NO_RETENTION) },
-        ...(replicas !== undefined && replicationOf(replicas, nodes.length)),
+        ...settingsOf(name),
+        ...replicationOf(source, description.nodes.length),
         offsets: 'dense',
-        partitions: partitions.length,
-        properties: { [RESTORING]: origin },
+        partitions: source.partitions.length,
+        properties: { [RESTORING]: source.origin, ...pauseOf(source) },
       });
       created.push(name);
     }
@@ -105,7 +121,22 @@ async function prepare(
     for (const name of created) await deleteTopic(cluster, name).catch(() => {});
     throw error;
   }
-  return [...topics.keys()].filter((name) => existing.get(name)?.[RESTORED] === undefined);
+  return unfinished;
+}
+
+function pauseOf({ settings, agedUntil }: TopicSource): TopicProperties {
+  return agedUntil !== undefined && expiresByAge(settings) ? pauseProperties(agedUntil, Date.now()) : {};
+}
+
+/** @param expiring the topics whose records a leader of the previous release would delete @throws VarveError UNSUPPORTED_VERSION */
+function requirePause({ featureLevel, nodes }: ClusterDescription, [expiring]: readonly string[]): void {
+  // In a cluster that has just started, the level that all nodes announce is about to begin.
+  const announced = nodes.length === 0 ? 0 : Math.min(...nodes.map((node) => node.featureLevel ?? 0));
+  if (expiring === undefined || supports(Math.max(featureLevel, announced), 'retention-pause')) return;
+  const problem = `at feature level ${featureLevel}, retention could delete the records of "${expiring}" as soon as they are restored`;
+  const advice =
+    'Upgrade all nodes and run "varve cluster upgrade", or add --clear-retention and set the limits again later';
+  throw new VarveError('UNSUPPORTED_VERSION', `${problem}. ${advice}`);
 }
 
 /** @param found the origin that an existing topic names @throws VarveError TOPIC_EXISTS */
@@ -119,9 +150,16 @@ export function requireSameOrigin(
   throw new VarveError('TOPIC_EXISTS', message);
 }
 
-/** In a cluster with too few nodes, a topic grows to its former replication factor as they join. */
-export function replicationOf(replicas: number, nodes: number): { replicas: number; targetReplicas?: number } {
-  return replicas > nodes ? { replicas: nodes, targetReplicas: replicas } : { replicas };
+/**
+ * In a cluster with too few nodes, a topic grows to its former replication factor as they join. `replicas: 1` marks a topic as unreplicated
+ * on purpose, so one that merely lived on a single node gets the cluster's default.
+ */
+export function replicationOf(
+  { replicas, isUnreplicated = false }: Pick<TopicSource, 'replicas' | 'isUnreplicated'>,
+  nodes: number,
+): { replicas?: number; targetReplicas?: number } {
+  if (replicas === undefined || (replicas === 1 && !isUnreplicated)) return {};
+  return replicas > nodes ? { targetReplicas: replicas } : { replicas };
 }
 
 /** The room that a partition needs on each of its nodes. What a local retention by age keeps is not known in advance. */

@@ -7,6 +7,10 @@ export interface TopicSource {
   readonly settings: TopicSettings;
   /** The replication factor, if it is known. */
   readonly replicas?: number;
+  /** Whether a replication factor of 1 was chosen, and is not just what a cluster of one node could give. */
+  readonly isUnreplicated?: boolean;
+  /** When the records stopped aging (cluster/retention-pause.ts), if that is known. */
+  readonly agedUntil?: number;
   readonly partitions: readonly PartitionSource[];
 }
 

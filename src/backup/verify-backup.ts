@@ -10,6 +10,7 @@ import { isStoreUrl, openObjectStore } from '../objects/store-url.js';
 import { BATCH_HEADER_BYTES, batchSizeAt, lastOffsetAt } from '../record/record-batch.js';
 import { MAX_STORED_BATCH_BYTES } from '../record/limits.js';
 import { MAX_BATCH_BYTES } from '../rpc/protocol.js';
+import { findBackupToRestore } from './backup-choice.js';
 import { onFiles } from './files.js';
 import { type BackupLog, type BackupManifest, describeGaps, fileOf, readManifest } from './manifest.js';
 import { type Chunk, findBackup, keyOf, readObject } from './stored-backups.js';
@@ -31,17 +32,22 @@ export interface OpenBackup {
 export async function verifyBackup(directory: string, options?: { readonly backup?: string }): Promise<BackupManifest> {
   // `options` may be a number, since `directories.map(verifyBackup)` passes an index.
   if (typeof options === 'object') checkOptionNames(options, ['backup']);
-  const { manifest, readBatches } = await openBackup(directory, options?.backup);
+  const { manifest, readBatches } = await openBackup(directory, options?.backup, findBackup);
   for (const log of manifest.logs) await readBatches(log, async () => {});
   const gaps = describeGaps(manifest);
   if (gaps === undefined) return manifest;
   throw new VarveError('INVALID_BACKUP', `the checksums match, but the backup is incomplete: ${gaps}`);
 }
 
-export async function openBackup(directory: string, id: string | undefined): Promise<OpenBackup> {
+/** @param find chooses among the backups of an object store */
+export async function openBackup(
+  directory: string,
+  id: string | undefined,
+  find: typeof findBackup = findBackupToRestore,
+): Promise<OpenBackup> {
   if (isStoreUrl(directory)) {
     const store = openObjectStore(directory);
-    const { chunks, ...manifest } = await findBackup(store, id);
+    const { chunks, ...manifest } = await find(store, id);
     return { manifest, readBatches: (log, take) => readChunks(store, chunks[fileOf(log)]!, log, take) };
   }
   if (id !== undefined)

@@ -17,15 +17,11 @@ import { type BrokerFlags, explained, nodeId, print, withBroker } from './broker
 import { keepingOwner } from './data-ownership.js';
 import { plural } from './reports/plural.js';
 import { ProgressLine } from './reports/progress-line.js';
-import { addTopicRestores } from './restore-topics-command.js';
+import { addTopicRestores, RESTORED_BACKUP_FLAG } from './restore-topics-command.js';
 import { tlsOf } from './tls-flags.js';
 
 const EXIT_CODES = 'Exit code: 0 success, 1 failure, 2 usage error.';
 const BACKUP_ARGUMENT = ['<directory>', 'the backup, or the URL of the object store that has it'] as const;
-const BACKUP_FLAG = [
-  '--backup <backup-id>',
-  'which backup of the object store (default: the newest complete one)',
-] as const;
 const STORE_ARGUMENT = ['<url>', 'the object store: s3://bucket/prefix or file:///path'] as const;
 
 interface RestoreFlags {
@@ -68,7 +64,7 @@ Examples:
     .command('verify')
     .description('check that a backup is complete and that its checksums match')
     .argument(...BACKUP_ARGUMENT)
-    .option(...BACKUP_FLAG)
+    .option('--backup <backup-id>', 'which backup of the object store (default: the newest complete one)')
     .option('--json', 'print JSON instead of text')
     .addHelpText('after', `\n${EXIT_CODES}\n\nExample:\n  $ varve backup verify /backups/monday`)
     .action(async (directory: string, { json, ...which }: Pick<RestoreFlags, 'json' | 'backup'>) => {
@@ -79,14 +75,11 @@ Examples:
     .command('restore')
     .description('restore a backup as the first node of a new cluster')
     .argument(...BACKUP_ARGUMENT)
-    .option(...BACKUP_FLAG)
+    .option(...RESTORED_BACKUP_FLAG)
     .requiredOption('--data <directory>', 'data directory of the new node: missing or empty')
     .requiredOption('--cluster-id <name>', 'id of the new cluster; it must differ from the original')
     .option('--id <number>', 'id of the new node', nodeId, 1)
-    .option(
-      '--clear-retention',
-      'remove retentionMs and retentionBytes from all topics, so that old records do not expire',
-    )
+    .option('--clear-retention', 'remove retentionMs and retentionBytes from all topics')
     .option('--json', 'print JSON instead of text')
     .addHelpText(
       'after',

@@ -107,11 +107,16 @@ function nobodyAnswered({ code, cause }: VarveError): boolean {
 
 /** Adds --broker and the TLS flags to the commands that a message suggests. */
 export function withBrokerFlag(text: string, flags: BrokerFlags): string {
-  const how = `--broker ${shellWord(flags.broker.join(','))}${tlsArguments(flags)}`;
+  const how = connectionArguments(flags);
   return text.replaceAll(
     /"(varve (?:partition|node|topic|cluster(?= replicate| balance)) [^"]+)"/g,
     (_, command: string) => `"${command} ${how}"`,
   );
+}
+
+/** The flags with which another command reaches the same cluster. */
+export function connectionArguments(flags: BrokerFlags): string {
+  return `--broker ${shellWord(flags.broker.join(','))}${tlsArguments(flags)}`;
 }
 
 /** Text or JSON on standard output, with control characters escaped. */

@@ -7,16 +7,21 @@ import type { TopicSource } from '../backup/topic-source.js';
 import { type UploadedTopic, uploadedTopics } from '../backup/uploaded-topics.js';
 import { openBackup } from '../backup/verify-backup.js';
 import { VarveError } from '../errors/errors.js';
-import { printable } from '../input/terminal-text.js';
+import { printable, shellWord } from '../input/terminal-text.js';
 import { openObjectStore } from '../objects/store-url.js';
 import { type RestoredTable, restoreTable } from '../table/transfer/restore-table.js';
-import { type BrokerFlags, explained, print, withBroker } from './broker-command.js';
+import { type BrokerFlags, connectionArguments, explained, print, withBroker } from './broker-command.js';
 import { plural } from './reports/plural.js';
 import { ProgressLine } from './reports/progress-line.js';
 import { tlsOf } from './tls-flags.js';
 
 const RULES = `Records keep their offsets. No existing topic is changed. To resume, repeat the command.
 Exit code: 0 success, 1 failure, 2 usage error.`;
+
+export const RESTORED_BACKUP_FLAG = [
+  '--backup <backup-id>',
+  'which backup of the object store (default: the newest complete one, if it replaces all older ones)',
+] as const;
 
 interface Flags extends BrokerFlags {
   readonly topic?: readonly string[];
@@ -28,9 +33,9 @@ export function addTopicRestores(backup: Command): void {
   withBroker(backup.command('restore-topics'))
     .description("restore a backup's topics and tables into a running cluster")
     .argument('<directory>', 'the backup, or the URL of the object store that has it')
-    .option('--backup <backup-id>', 'which backup of the object store (default: the newest complete one)')
+    .option(...RESTORED_BACKUP_FLAG)
     .option('--topic <name...>', 'restore only these topics; name=new-name renames one')
-    .option('--clear-retention', 'remove retentionMs and retentionBytes, so that old records do not expire')
+    .option('--clear-retention', 'remove retentionMs and retentionBytes from the restored topics')
     .addHelpText(
       'after',
       `\n${RULES}\n\nExample:\n  $ varve backup restore-topics s3://bucket/prod --topic orders=orders-monday`,
@@ -51,7 +56,16 @@ async function fromBackup(directory: string, flags: Flags): Promise<void> {
   if (gaps !== undefined) warn(`the backup is incomplete: ${gaps}`);
   const lack =
     'the backup has no such topic or table. Internal topics and other state machines need "varve backup restore"';
-  await restore(choose(sources, flags.topic ?? [...sources.keys()], lack), flags);
+  const chosen = choose(sources, flags.topic ?? [...sources.keys()], lack);
+  const taken = await restore(chosen, flags);
+  if (taken.length === 0) return;
+  const formerNames = new Map([...sources].map(([name, source]) => [source, name]));
+  const renames = taken.map((name) => `${formerNames.get(chosen.get(name)!)}=${name}-restored`);
+  const { id } = backup.manifest;
+  const words = [directory, ...(id === undefined ? [] : ['--backup', id]), '--topic', ...renames];
+  const command = `varve backup restore-topics ${words.map(shellWord).join(' ')} ${connectionArguments(flags)}`;
+  const problem = `${plural(taken.length, 'table')} could not be restored, since the cluster already has ${taken.map((name) => `"${name}"`).join(', ')}`;
+  throw new VarveError('TOPIC_EXISTS', `${problem}. To restore under another name, run: ${command}`);
 }
 
 async function fromObjects(url: string, flags: Flags): Promise<void> {
@@ -100,7 +114,8 @@ async function list(sources: ReadonlyMap<string, UploadedTopic>, { json }: Flags
   print(json === true ? topics : [...lines, advice].join('\n'));
 }
 
-async function restore(sources: ReadonlyMap<string, TopicSource | TableSource>, flags: Flags): Promise<void> {
+/** @returns the names of the tables that were left out because they exist */
+async function restore(sources: ReadonlyMap<string, TopicSource | TableSource>, flags: Flags): Promise<string[]> {
   const line = new ProgressLine(process.stderr, 10_000);
   const client = { brokers: flags.broker, ...tlsOf(flags) };
   const topics = new Map<string, TopicSource>();
@@ -109,6 +124,7 @@ async function restore(sources: ReadonlyMap<string, TopicSource | TableSource>, 
     if ('partitions' in source) topics.set(name, source);
     else tables.set(name, source);
   }
+  const taken: string[] = [];
   let restored: (RestoredTopic | RestoredTable)[];
   try {
     restored = await restoreTopics({
@@ -121,9 +137,9 @@ async function restore(sources: ReadonlyMap<string, TopicSource | TableSource>, 
       try {
         restored.push(await restoreTable(name, source, client, (keys) => line.show(`${name}: ${plural(keys, 'key')}`)));
       } catch (error) {
-        // Programs create their tables when they start, so one that was not asked for by name does not fail the command.
-        if (flags.topic !== undefined || (error as VarveError).code !== 'TOPIC_EXISTS') throw error;
-        warn(`table "${name}" was not restored: ${(error as VarveError).message}`);
+        // Programs create their tables when they start, so one that exists must not hold up the others.
+        if ((error as VarveError).code !== 'TOPIC_EXISTS') throw error;
+        taken.push(name);
       }
     }
   } catch (error) {
@@ -132,6 +148,7 @@ async function restore(sources: ReadonlyMap<string, TopicSource | TableSource>, 
     line.end();
   }
   print(flags.json === true ? restored : restored.flatMap(linesOf).join('\n') || 'no topics');
+  return taken;
 }
 
 function linesOf({ topic, partitions, keys }: RestoredTopic & Partial<Pick<RestoredTable, 'keys'>>): string[] {

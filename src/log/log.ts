@@ -364,9 +364,10 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
   /**
    * Offset up to which `retentionMs` and `retentionBytes` allow deletion: whole segments below the high watermark; the log start
    * when there is nothing to delete. An embedded log applies it itself; in a replicated log, the leader does.
+   * @param retentionMs takes the place of the log's own
    * @internal
    */
-  retentionPoint(): number;
+  retentionPoint(retentionMs?: number): number;
   /** The log's segments with their times, oldest first. @internal */
   readonly timedSegments: readonly TimedSegment[];
   /** The time at which ages are judged: now, or earlier while the clock may be ahead. @internal */

@@ -60,6 +60,19 @@ function sourceOf(read: PartitionSource['read'], settings = {}, bytes = 0): Map<
   return new Map([['copy', { origin: 'a test', settings, partitions: [{ bytes, read }] }]]);
 }
 
+test('a topic that only lived on a single node is replicated after its restore, and one that was meant to be single stays so', async () => {
+  const [single, three] = [await start(1), await start(3)];
+  const directory = join(temporaryDirectory(), 'backup');
+  await adminOf(...single.nodes).createTopic('by-default');
+  await adminOf(...single.nodes).createTopic('on-purpose', { replicas: 1 });
+  await createBackup({ brokers: single.brokers, directory });
+  expect(await run(three, 'restore-topics', directory, '--topic', 'by-default', 'on-purpose')).toMatchObject({
+    code: 0,
+  });
+  const topics = await adminOf(...three.nodes).describeTopics(['by-default', 'on-purpose']);
+  expect(topics.map(({ partitions }) => partitions[0].replicas.length)).toEqual([3, 1]);
+});
+
 test.each(['sparse', 'dense'])('a %s topic keeps its offsets and transactions under another name', async (offsets) => {
   const cluster = await start(1);
   const { partition, begin, end } = await ordersIn(cluster, { offsets, partitions: 2, retentionMs: 1e9 });

@@ -82,8 +82,21 @@ test('a new cluster with the same cluster and topic names reuses no data from th
   for (const _ of [1, 2]) await fill(old, 3, 400 * KIB).then(() => backUp(old));
   const anew = await smallCluster(1);
   for (const count of [3, 3, 1]) await fill(anew, count, 400 * KIB);
-  await backUp(anew);
-  expect(await restored(url, 'events')).toEqual(await consume(anew.node(1), 'events'));
+  const { id } = await backUp(anew);
+  expect(await restored(url, 'events', { backup: id })).toEqual(await consume(anew.node(1), 'events'));
+});
+
+test('after a node has come back empty, a restore asks which backup is meant, and verify takes the newest', async () => {
+  const { url, backUp } = newStore();
+  const [lost, empty] = [await smallCluster(1), await smallCluster(1)];
+  await fill(lost, 1, KIB);
+  const [full, newest] = [await backUp(lost), await backUp(empty)];
+  const choices = new RegExp(`--backup: ${newest.id} .*, ${full.id} `);
+  await expect(restored(url, 'events')).rejects.toThrow(choices);
+  const topics = await varve('backup', 'restore-topics', url, '--broker', empty.brokers[0]);
+  expect(topics).toMatchObject({ code: 1, stderr: expect.stringMatching(choices) });
+  expect(await verifyBackup(url)).toEqual(newest);
+  expect(await restored(url, 'events', { backup: full.id })).toHaveLength(1);
 });
 
 test('pruning keeps the last backup of a lost cluster until it is named', async () => {

@@ -2,6 +2,8 @@
 const uploads = (test) => ({ files: ['test/tier/uploads.test.ts'], test });
 const reads = (test) => ({ files: ['test/tier/reads.test.ts'], test });
 const recovery = (test) => ({ files: ['test/tier/unclean-recovery.test.ts'], test });
+const pause = (test) => ({ files: ['test/tier/retention-pause.test.ts'], test });
+const difficultS3 = (test) => ({ files: ['test/objects/difficult-s3.test.ts'], test });
 const collection = { files: ['test/tier/collection.test.ts'] };
 const simulation = { seeds: [1, 20], workload: 'tier' };
 /** Runs that are long enough for every accident of the store, without faults of the nodes. */
@@ -206,6 +208,55 @@ export const tierMutants = [
     file: 'src/backup/succession.ts',
     changes: [['isSameCluster(later, earlier) &&', 'later.clusterId === earlier.clusterId &&']],
     killer: { files: ['test/backup/stored.test.ts'], test: 'lost cluster' },
+  },
+  {
+    name: 'any-404-is-missing',
+    says: "a proxy's 404 makes a manifest count as missing, so pruning deletes its chunks",
+    file: 'src/objects/s3-store.ts',
+    changes: [["(error as Error).name === 'NoSuchKey') return undefined", 'statusOf(error) === 404) return undefined']],
+    killer: difficultS3('404 of its own'),
+  },
+  {
+    name: 'archived-chunks-count',
+    says: 'a backup with archived chunks counts as whole, so pruning deletes a readable one for it',
+    file: 'src/backup/stored-backups.ts',
+    changes: [[' && object.isArchived !== true', '']],
+    killer: difficultS3('does not replace one that can be read'),
+  },
+  {
+    name: 'restore-takes-any-newest',
+    says: 'a restore takes the newest backup, although it is of a node that came back empty',
+    file: 'src/backup/backup-choice.ts',
+    changes: [['rivals.length === 0', 'rivals.length >= 0']],
+    killer: { files: ['test/backup/stored.test.ts'], test: 'come back empty' },
+  },
+  {
+    name: 'no-pause-on-disk',
+    says: 'retention deletes restored records from the disks at once',
+    file: 'src/cluster/replica/replica.ts',
+    changes: [['this.policy.retentionMs(this.log)', 'this.log.options.retentionMs']],
+    killer: pause('records on disk'),
+  },
+  {
+    name: 'no-pause-in-store',
+    says: 'retention deletes restored records from the object store at once',
+    file: LEADER,
+    changes: [['this.#replica.policy.retentionMs(log)', 'log.options.retentionMs']],
+    killer: pause('records in the object store'),
+  },
+  {
+    name: 'retention-during-import',
+    says: 'retention deletes by age while a topic is being restored',
+    file: 'src/cluster/retention-pause.ts',
+    changes: [['if (properties[RESTORING] !== undefined) return -1;', '']],
+    killer: pause('unfinished import'),
+  },
+  {
+    name: 'pause-below-its-level',
+    says: 'expiring topics are restored into a cluster whose nodes may not know the pause',
+    file: 'src/backup/restore-topics.ts',
+    changes: [['requirePause(description, expiring);', 'requirePause(description, expiring.slice(0, 0));']],
+    killer: { files: ['test/backup/restored-retention.test.ts'], test: 'older node' },
   },
   {
     name: 'disputed-retention-deletes-objects',

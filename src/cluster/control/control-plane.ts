@@ -470,6 +470,7 @@ const INTERNAL_POLICY: ReplicaPolicy = {
   allowsUncleanRecovery: () => false,
   isRestoring: () => false,
   wasRestored: () => false,
+  retentionMs: (log) => log.options.retentionMs,
   migration: () => undefined,
 };
 

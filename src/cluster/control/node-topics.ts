@@ -29,6 +29,7 @@ import type { NodeEvent } from '../../diagnostics/node-event.js';
 import type { ResolvedNodeOptions } from '../node-options.js';
 import { skipsLostOffsets } from '../offsets-after-loss.js';
 import { MIGRATION, RESTORED, RESTORING } from '../partition-settings.js';
+import { effectiveRetentionMs } from '../retention-pause.js';
 import type { Partitions } from '../replica/partitions.js';
 import type { Replica } from '../replica/replica.js';
 import type { ReplicaPolicy } from '../replica/replica-host.js';
@@ -359,6 +360,8 @@ export class NodeTopics {
       keptEnd: () => state.fences.of(place)?.attempt?.kept?.end,
       isRestoring: () => state.topicOf(topicId)?.properties?.[RESTORING] !== undefined,
       wasRestored: () => state.topicOf(topicId)?.properties?.[RESTORED] !== undefined,
+      retentionMs: (log) =>
+        effectiveRetentionMs(state.topicOf(topicId)?.properties, log.options.retentionMs, log.agesAt),
       migration: () => state.topicOf(topicId)?.properties?.[MIGRATION],
     };
   }

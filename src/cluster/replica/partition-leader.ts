@@ -53,6 +53,7 @@ type LeadingReplica = Pick<
   | 'notLeader'
   | 'highWatermark'
   | 'firstOffset'
+  | 'retentionPoint'
   | 'membership'
   | 'minInSyncReplicas'
   | 'isMachine'
@@ -392,7 +393,7 @@ export class PartitionLeader {
       const mayExpire = isSure && replica.policy.migration() === undefined;
       if (mayExpire && replica.policy.wasRestored()) this.#dateByRecords();
       // Check the retention point before calling `guard`, which would wake a quiesced group.
-      if (mayExpire && this.#parts.deletion.retentionPoint() > this.#log.start)
+      if (mayExpire && replica.retentionPoint() > this.#log.start)
         this.#parts.core.guard(() => this.#enforceRetention());
     }
     this.#parts.reports.setAlarm(Math.max(now, this.#nextRetentionCheck));
@@ -522,7 +523,7 @@ export class PartitionLeader {
   /** Runs in the background. The next retention check uses what it has found. */
   #dateByRecords(): void {
     this.#dating ??= this.#log
-      .dateByRecords(this.#log.options.retentionMs)
+      .dateByRecords(this.#replica.policy.retentionMs(this.#log))
       .catch((error: unknown) => this.#parts.reports.warn('retention-failed', error))
       .finally(() => {
         this.#dating = undefined;
@@ -534,12 +535,15 @@ export class PartitionLeader {
     const replica = this.#replica;
     if (!replica.mayRead || this.#parts.deletion.isWaiting || this.#parts.core.current().isTransferring) return;
     const refused = (error: unknown): void => this.#parts.reports.warn('retention-failed', error);
-    const point = this.#parts.deletion.retentionPoint();
+    const point = replica.retentionPoint();
     if (point <= this.#log.start) return;
     try {
       this.deleteBefore(point).catch(refused);
       // The decision is logged before its commit, which may happen under another leader.
-      this.#parts.reports.onDeleted('retention', this.#parts.deletion.describeRetention(point));
+      this.#parts.reports.onDeleted(
+        'retention',
+        this.#parts.deletion.describeRetention(point, replica.policy.retentionMs(this.#log)),
+      );
     } catch (error) {
       // A full disk has no room for the control batch, so retention is retried at the next check.
       if (!(error instanceof VarveError) || error.code !== 'DISK_FULL') throw error;

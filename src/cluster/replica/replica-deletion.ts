@@ -102,21 +102,21 @@ export class ReplicaDeletion {
    * The offset up to which retention may delete. A lone control batch is kept: deleting it would append another one,
    * which would expire too, and so on for ever.
    */
-  retentionPoint(): number {
+  retentionPoint(retentionMs: number): number {
     const { start } = this.#log;
     // Delete nothing locally while the object store has older records, which must expire first (tier-leader.ts).
     if ((this.remote?.start ?? start) < start) return start;
-    const point = this.#log.retentionPoint();
+    const point = this.#log.retentionPoint(retentionMs);
     return point === start + 1 && this.#isControl(start) ? start : point;
   }
 
   /** For the node's log: what retention deletes below `to`, and the figures that it has compared. */
-  describeRetention(to: number): Readonly<Record<string, number>> {
+  describeRetention(to: number, retentionMs: number): Readonly<Record<string, number>> {
     const { start, sizeBytes, timedSegments, agesAt, options } = this.#log;
     const segments = timedSegments.filter(({ end }) => end <= to);
     const bytes = segments.reduce((sum, { length }) => sum + length, 0);
     const newest = segments.reduce((time, each) => (each.length > 0 ? Math.max(time, writtenAt(each)) : time), 0);
-    const { retentionMs, retentionBytes } = options;
+    const { retentionBytes } = options;
     return { from: start, to, bytes, writtenAt: newest, now: agesAt!, retentionMs, sizeBytes, retentionBytes };
   }
 

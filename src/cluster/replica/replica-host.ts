@@ -30,6 +30,8 @@ export interface ReplicaPolicy {
   isRestoring(): boolean;
   /** Whether a restore or a migration has filled the topic, whose records may thus be older than their segments. */
   wasRestored(): boolean;
+  /** The log's `retentionMs` as it applies now, which is longer for a while after a restore (retention-pause.ts). */
+  retentionMs(log: Pick<Log, 'options' | 'agesAt'>): number;
   /** The topic's property MIGRATION. While it is set, retention deletes nothing and tombstones stay. */
   migration(): string | undefined;
 }

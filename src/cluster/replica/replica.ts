@@ -393,7 +393,7 @@ export class Replica {
 
   /** The offset below which retention may delete the local log. */
   retentionPoint(): number {
-    return this.#deletion.retentionPoint();
+    return this.#deletion.retentionPoint(this.policy.retentionMs(this.log));
   }
 
   /** @see PartitionLeader.blocksDeletion @internal */

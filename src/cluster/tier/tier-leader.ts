@@ -263,7 +263,8 @@ export class TierLeader {
       await this.#term.propose((latest) => redate(latest!, now));
     const remote = this.#term.remote;
     const isCopy = this.#replica.policy.migration() !== undefined;
-    const { retentionMs, retentionBytes } = isCopy ? { retentionMs: -1, retentionBytes: -1 } : log.options;
+    const retentionMs = isCopy ? -1 : this.#replica.policy.retentionMs(log);
+    const retentionBytes = isCopy ? -1 : log.options.retentionBytes;
     const isDue = (retentionMs >= 0 || retentionBytes >= 0) && this.#now >= this.#retention.dueAt;
     if (remote.start >= log.start || (!isDue && remote.start === this.#retention.start)) return;
     if (!this.#replica.host.mayCleanUp(this.#replica)) return;

@@ -497,10 +497,10 @@ export class PartitionLog implements Log, CommitTarget {
     if (this.#host.whyRefusing() === undefined) this.rollIfDue();
   }
 
-  retentionPoint(maxSegments?: number): number {
+  retentionPoint(retentionMs: number = this.options.retentionMs, maxSegments?: number): number {
     return retentionPoint(
       this.segments.list.all,
-      this.options,
+      retentionMs === this.options.retentionMs ? this.options : { ...this.options, retentionMs },
       this.#cursors,
       this.agesAt,
       maxSegments,
@@ -718,7 +718,7 @@ export class PartitionLog implements Log, CommitTarget {
   /** Applies retention to a bounded number of segments. In a replicated log, the leader decides instead. */
   async enforceRetention(): Promise<void> {
     if (this.#parts.replicated || this.isClosed) return;
-    const point = this.retentionPoint(MAX_DELETED_SEGMENTS_PER_TURN);
+    const point = this.retentionPoint(this.options.retentionMs, MAX_DELETED_SEGMENTS_PER_TURN);
     if (point <= this.start && !holdsOnlyDeleted(this.#parts, this.start)) return;
     await this.deleteBefore(Math.max(point, this.start)).catch((error: unknown) => {
       if (!(error instanceof VarveError) || error.code !== 'CLOSED') throw error;

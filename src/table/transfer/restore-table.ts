@@ -84,7 +84,7 @@ export async function restoreTable(
 async function create(admin: Admin, cluster: ClusterClient, name: string, source: TableSource): Promise<void> {
   const { nodes } = await admin.describeCluster();
   const properties = { [RESTORING_TABLE]: source.origin };
-  await createTopic(cluster, name, { ...source.settings, ...replicationOf(source.replicas, nodes.length), properties });
+  await createTopic(cluster, name, { ...source.settings, ...replicationOf(source, nodes.length), properties });
 }
 
 /** A table without room is not deleted, since another restore may have filled it by then. */

@@ -21,7 +21,7 @@ test('retention deletes expired records, and then leaves an idle log alone', asy
       log.advanceHighWatermark(log.end);
       vi.setSystemTime(Date.now() + 10_000);
       await store.checkpoint();
-      const point = deletion.retentionPoint();
+      const point = deletion.retentionPoint(log.options.retentionMs);
       if (point === log.start) continue;
       const done = deletion.append(point, 1, false);
       deletion.apply(log.end);

@@ -42,7 +42,6 @@ test('a trimmed table comes back from an object store beside the original, with 
   await table.clear();
 
   expect(await restore('--topic', 'kv')).toMatchObject({ code: 1, stderr: expect.stringContaining('TOPIC_EXISTS') });
-  expect(await restore()).toMatchObject({ code: 0, stderr: expect.stringContaining('table "kv" was not restored') });
   expect(await contentOf(table)).toEqual({});
   expect(await restore('--topic', 'kv=monday')).toMatchObject({ code: 0, stdout: 'restored table monday: 101 keys\n' });
   const restored = clientTable(cluster, { name: 'monday' });
@@ -53,6 +52,24 @@ test('a trimmed table comes back from an object store beside the original, with 
   await restored.del('lease');
   expect((await restore('--topic', 'kv=monday')).stdout).toBe('monday was restored already\n');
   expect(await restored.has('lease')).toBe(false);
+});
+
+test('a table that exists fails the restore after all else is restored, with a command that restores it under another name', async () => {
+  const { cluster, table, restore } = await backedUp(1, `file://${temporaryDirectory()}`, async (table, cluster) => {
+    await table.put('ada', '100');
+    await clientTable(cluster, { name: 'later' }).put('bob', '5');
+  });
+  await table.clear();
+  const { code, stdout, stderr } = await restore('--topic', 'kv', 'later=copy');
+  expect({ code, stdout }).toEqual({ code: 1, stdout: 'restored table copy: 1 key\n' });
+  const command = /run: varve (.* --backup .*)/.exec(stderr)[1];
+  expect(await varve(...command.split(' '))).toMatchObject({ code: 0 });
+  expect(await clientTable(cluster, { name: 'kv-restored' }).get('ada')).toBe('100');
+  expect(await restore()).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining('kv=kv-restored later=later-restored'),
+  });
+  expect(await contentOf(table)).toEqual({});
 });
 
 test('nobody can open a table until its interrupted restore is finished, and a corrupted backup creates none', async () => {
