@@ -96,7 +96,10 @@ describe('a store on S3', () => {
   test('a node that gives up names what the store has answered', async () => {
     const { mock, store } = await start();
     let expire = () => {};
-    const timed = new TimedStore(store, { ...systemEnvironment, after: (_, task) => void (expire = task) });
+    const after = (_, task) => {
+      expire = task;
+    };
+    const timed = new TimedStore(store, { ...systemEnvironment, after });
     let requests = 0;
     mock.intercept = (_, response) => (++requests === 2 ? (expire() ?? true) : refuse(response, 503, 'SlowDown'));
     await expect(timed.get('a', 0, 1)).rejects.toMatchObject({ ...failure('SlowDown'), reason: 503 });
