@@ -30,6 +30,7 @@ export interface StoredObject {
 
 /** The options of every call to an object store. */
 export interface ObjectCallOptions {
+  /** Ends the call, which rejects with the signal's reason. */
   signal?: AbortSignal;
   /** A store that calls this whenever bytes leave or arrive keeps a slow transfer from timing out. */
   onProgress?: () => void;
