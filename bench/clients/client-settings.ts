@@ -147,13 +147,25 @@ function changesOf({ from, settings }: Step): Partial<Batching> {
 
 const expectation = ({ bytesPerRecord }: Step): string => `Expect ${whole(bytesPerRecord)} bytes per record.`;
 
-/** Never sets `idempotent`: after a broken connection, KafkaJS 2.2 reuses a sequence number, and the broker drops that record. */
+/**
+ * KafkaJS 2.2 loses records in its own retries, so the application repeats the whole call. A retry skips the brokers that have answered,
+ * also if a partition has moved to one of them. An idempotent producer reuses a sequence number after a broken connection.
+ */
 function kafkajs(step: Step | undefined): Lines {
-  if (step === undefined) return { text: '// no change', notes: [] };
-  return {
-    text: 'await producer.send({ topic, messages, compression: CompressionTypes.GZIP });',
-    notes: [`${expectation(step)} Only gzip is built in.`],
-  };
+  const text = `const producer = kafka.producer({ idempotent: false, retry: { retries: 0 } });
+await producer.connect();
+async function send(messages, triesLeft = 60) {
+  try {
+    return await producer.send({ topic, messages${step ? ', compression: CompressionTypes.GZIP' : ''} });
+  } catch (error) {
+    if (triesLeft === 1) throw error;
+    await new Promise((resolve) => setTimeout(resolve, 500));
+    return send(messages, triesLeft - 1);
+  }
+}`;
+  const retries =
+    "KafkaJS's own retries can drop records when a leader changes. A repeated send() can store one twice.";
+  return { text, notes: [...(step ? [`${expectation(step)} Only gzip is built in.`] : []), retries] };
 }
 
 /** KafkaJS has no linger, and never splits a call's records, which may all belong to one partition. */

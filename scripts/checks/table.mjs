@@ -818,6 +818,12 @@ const REAL_PROCESSES = tier(
       run: ({ size }) => `node test/clients/kafka/streams/run.mjs --kills ${size}`,
     },
     {
+      name: 'kafka-restarts',
+      about: "the manual's Kafka producers lose nothing; size: restarts, and as many kills",
+      size: 20,
+      run: ({ size }) => `node test/clients/kafka/restarts/run.mjs --rounds ${size}`,
+    },
+    {
       name: 'clients:kafka-all',
       about: 'every Kafka client, against Kafka and against Varve',
       run: againstBoth('kafka'),

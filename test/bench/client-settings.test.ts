@@ -31,7 +31,7 @@ test.each<[ClientName, string, string]>([
   ['varve', "new Producer({ brokers, compression: 'zstd' })", 'lingerMs: 50'],
   [
     'kafkajs',
-    'await producer.send({ topic, messages, compression: CompressionTypes.GZIP });',
+    expect.stringMatching(/idempotent: false, retry: \{ retries: 0 \}.*compression: CompressionTypes.GZIP/s),
     '// collect messages for 50 ms, and pass at most 1011 to one send()',
   ],
 ])('each step for %s has only the lines that change', (name, first, second) => {

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { expect, onTestFinished, test } from 'vitest';
+import { clientSettings } from '../../bench/clients/client-settings.js';
 import { ACTIVEMQ_CLIENT } from '../../bench/peers/activemq.js';
 import { install } from '../../bench/peers/install.js';
 import { ROCKETMQ_CLIENT } from '../../bench/peers/rocketmq.js';
@@ -17,6 +18,13 @@ import { blocksOf, commandsOf, root, withTasks } from './pages.js';
 
 const pathOf = (file: string) => fileURLToPath(new URL(file, root));
 
+/** The settings that the benchmark prints for kafkajs. `test/clients/kafka/restarts` runs them. */
+const KAFKAJS_BLOCK = `${clientSettings('kafkajs', {}).text}\n`;
+
+test('kafka.md gives kafkajs the settings that the benchmark prints', () => {
+  expect(blocksOf('docs/reference/kafka.md', 'js')).toContain(KAFKAJS_BLOCK);
+});
+
 /** Runs the page's program twice against the page's `varve dev`, on free ports. */
 async function expectDocumentedOutput(
   page: string,
@@ -28,7 +36,8 @@ async function expectDocumentedOutput(
 ) {
   const path = `docs/reference/${page}.md`;
   const [freePort] = await freePorts(3, { consecutive: true });
-  const code = withTasks(blocksOf(path, language)).replace(`:${port}`, `:${freePort}`);
+  const blocks = blocksOf(path, language).filter((block) => block !== KAFKAJS_BLOCK);
+  const code = withTasks(blocks).replace(`:${port}`, `:${freePort}`);
   const folder = temporaryDirectory();
   writeFileSync(join(folder, file), code);
   for (const [name, target] of Object.entries(libraries)) symlinkSync(target, join(folder, name));

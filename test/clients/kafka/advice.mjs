@@ -14,6 +14,7 @@ import { KafkaClient } from '../../../dist/bench/remote/kafka-client.js';
 import { encodeResponse, readRequestHeader } from '../../../dist/src/brokers/kafka/protocol/frames.js';
 import { decodeBatch } from '../../../dist/src/record/decode.js';
 import { batchSizeAt, compressionOf, readBatchHeader } from '../../../dist/src/record/record-batch.js';
+import { pastedKafkajs } from './pasted-kafkajs.mjs';
 import { decodeResponse, Metadata, Produce } from './requests/protocol.mjs';
 import { Session } from './requests/session.mjs';
 import { brokers, prefix, print } from './scenario.mjs';
@@ -91,16 +92,7 @@ const PRODUCERS = {
       connectionTimeout: 30_000,
       retry: { retries: 10 },
     });
-    // The block's last line is the call of send(). Any lines before it replace the application's producer.
-    const lines = text.split('\n');
-    const sendLine = lines.pop();
-    const setUp = lines.join('\n') || 'const producer = kafka.producer(); await producer.connect();';
-    const body = `return (async () => { ${setUp}\nreturn [producer, async (messages) => { ${sendLine} }]; })()`;
-    const [producer, send] = await new Function('kafka', 'topic', 'CompressionTypes', body)(
-      kafka,
-      topic,
-      kafkajs.CompressionTypes,
-    );
+    const { producer, send } = await pastedKafkajs(text, kafka, topic);
     const sends = [];
     return {
       send: (value) => sends.push(send([{ value }])),

@@ -41,14 +41,15 @@ export const JAVA_TOOLS = mavenPackage('kafka-tools-4.4.0', [
   'org.slf4j:slf4j-simple:1.7.36',
 ]);
 
-/** @platformatic/kafka needs a later Node.js than Varve does, so one is installed beside it. */
+/** Version 2 of @platformatic/kafka needs a later Node.js than Varve does, so one is installed beside it. */
 const NODE_PACKAGE = `node-linux-${process.arch}`;
-const PLATFORMATIC = {
+export const PLATFORMATIC = {
   folder: 'platformatic-kafka-2.15.0',
   toolchain: { programs: ['npm'], install: 'install npm' },
   build: (folder) =>
     runTool('npm', ['install', '--prefix', '.', '@platformatic/kafka@2.15.0', `${NODE_PACKAGE}@24`], folder),
 };
+export const nodeBeside = (folder) => join(folder, 'node_modules', NODE_PACKAGE, 'bin/node');
 
 export const CONFLUENT = {
   folder: 'confluent-kafka-python-2.16.2',
@@ -116,7 +117,7 @@ export default {
       name: 'platformatic',
       isOptional: true,
       package: PLATFORMATIC,
-      command: (folder) => [join(folder, 'node_modules', NODE_PACKAGE, 'bin/node'), 'platformatic.mjs', folder],
+      command: (folder) => [nodeBeside(folder), 'platformatic.mjs', folder],
     },
     goClient('franz-go'),
     { name: 'franz-go-share', isOptional: true, needs: GO, command: () => [process.execPath, 'franz-go-share.mjs'] },
