@@ -43,12 +43,12 @@ export const JAVA_TOOLS = mavenPackage('kafka-tools-4.4.0', [
 
 /** Version 2 of @platformatic/kafka needs a later Node.js than Varve does, so one is installed beside it. */
 const NODE_PACKAGE = `node-linux-${process.arch}`;
-export const PLATFORMATIC = {
-  folder: 'platformatic-kafka-2.15.0',
+export const platformatic = (version) => ({
+  folder: `platformatic-kafka-${version}`,
   toolchain: { programs: ['npm'], install: 'install npm' },
   build: (folder) =>
-    runTool('npm', ['install', '--prefix', '.', '@platformatic/kafka@2.15.0', `${NODE_PACKAGE}@24`], folder),
-};
+    runTool('npm', ['install', '--prefix', '.', `@platformatic/kafka@${version}`, `${NODE_PACKAGE}@24`], folder),
+});
 export const nodeBeside = (folder) => join(folder, 'node_modules', NODE_PACKAGE, 'bin/node');
 
 export const CONFLUENT = {
@@ -116,7 +116,7 @@ export default {
     {
       name: 'platformatic',
       isOptional: true,
-      package: PLATFORMATIC,
+      package: platformatic('2.15.0'),
       command: (folder) => [nodeBeside(folder), 'platformatic.mjs', folder],
     },
     goClient('franz-go'),

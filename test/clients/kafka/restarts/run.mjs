@@ -15,11 +15,11 @@ import { script } from '../../../../dist/harness/script.js';
 import { untilReady } from '../../../../dist/harness/server-process.js';
 import { integerArgument } from '../../../../dist/src/input/argument.js';
 import { decodeBatch } from '../../../../dist/src/record/decode.js';
-import { nodeBeside, PLATFORMATIC } from '../suite.mjs';
+import { nodeBeside, platformatic } from '../suite.mjs';
 
 const PARTITIONS = 6;
 const STOP_MS = 30_000;
-const WAIT_MS = 120_000;
+const WAIT_MS = 180_000;
 /** Long enough for a node that has returned to catch up, and to get its leaders back. */
 const SETTLE_MS = 4000;
 
@@ -28,10 +28,11 @@ const { rounds } = script('check kafka-restarts', "restart and kill nodes under 
   .parse()
   .opts();
 
-const version2 = install(PLATFORMATIC, console.log);
+const version2 = install(platformatic('2.20.0'), console.log);
 const PRODUCERS = [
   { topic: 'platformatic-1', client: 'manual', modules: packageRoot() },
   { topic: 'platformatic-2', client: 'manual', modules: version2, node: nodeBeside(version2) },
+  { topic: 'platformatic-2-idempotent', client: 'idempotent', modules: version2, node: nodeBeside(version2) },
   { topic: 'kafkajs-printed', client: 'printed' },
   { topic: 'kafkajs-defaults', client: 'defaults', isControl: true },
 ];
@@ -44,7 +45,7 @@ const addresses = listeners.map((each) => each.split(':')).map(([host, port]) =>
 
 function startProducer({ topic, client, modules = '', node = process.execPath, isControl = false }) {
   const args = [join(import.meta.dirname, 'producer.mjs'), client, listeners.join(), topic, modules];
-  const child = cleanup.spawn(node, args, { stdio: ['pipe', 'pipe', 'inherit'] });
+  const child = cleanup.spawn(node, args, { stdio: ['ignore', 'pipe', 'inherit'] });
   const producer = { topic, isControl, child, closed: once(child, 'close'), acknowledged: [], rejections: [] };
   createInterface({ input: child.stdout }).on('line', (line) =>
     (line.startsWith('rejected') ? producer.rejections : producer.acknowledged).push(line),
@@ -90,9 +91,9 @@ try {
     await sleep(SETTLE_MS);
     await untilEachWrites(producers);
   }
-  for (const { child } of producers) child.stdin.end();
-  for (const { topic, isControl, closed, acknowledged, rejections } of producers) {
-    await closed;
+  for (const { child } of producers) child.kill();
+  await Promise.all(producers.map(({ closed }) => closed));
+  for (const { topic, isControl, acknowledged, rejections } of producers) {
     const values = await storedValues(kafka, topic);
     const stored = new Set(values);
     const lost = acknowledged.filter((value) => !stored.has(value)).length;
