@@ -78,12 +78,24 @@ function listOf(claims: Claims, path: string): unknown[] {
 
 /** Reads the groups. If they are unreadable the login fails, since a deny rule might name one of them. */
 function groupsOf(claims: Claims, path: string, prefix: string): string[] {
+  if (areGroupsLeftOut(claims, path))
+    throw refusedToken(
+      `its issuer has left out the claim ${shown(path)}, as Entra ID does for a user with too many groups. ` +
+        'Have it send only the groups that are assigned to this application, or use app roles with groupsClaim: roles',
+    );
   const names = listOf(claims, path);
-  // OpenID Connect Core 1.0, §5.6.2: the claim is kept elsewhere. Entra ID does that beyond 200 groups.
-  if (claimOf(claims, `_claim_names.${path}`) !== undefined || !names.every((name) => typeof name === 'string'))
+  if (!names.every((name) => typeof name === 'string'))
     throw refusedToken(`its claim ${shown(path)} is not a list of names`);
   const groups = names.map((name) => prefix + name);
   if (Buffer.byteLength(JSON.stringify(groups)) > GROUPS_BYTES_MAX)
     throw refusedToken(`its groups take more than ${GROUPS_BYTES_MAX} bytes`);
   return [...new Set(groups)].sort();
+}
+
+/**
+ * Whether the user has groups that the token does not list. Beyond 200 groups, Entra ID points to them with a distributed claim (OpenID
+ * Connect Core 1.0, §5.6.2). Where a token must fit into a URL, it sets `hasgroups` instead.
+ */
+function areGroupsLeftOut(claims: Claims, path: string): boolean {
+  return claimOf(claims, `_claim_names.${path}`) !== undefined || (path === 'groups' && Boolean(claims['hasgroups']));
 }
