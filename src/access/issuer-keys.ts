@@ -1,6 +1,7 @@
 /**
  * The public keys of a token issuer (RFC 7517), from a URL or a file. They are fetched at the start, every few minutes, and when none of
  * them fits a token. While the issuer is down, the last keys stay in use. Clients cannot cause more than one fetch in `MIN_INTERVAL_MS`.
+ * A fetch repeats a request that meets a transient failure, for `FETCH_MS`.
  */
 // biome-ignore-start lint/style/noRestrictedImports: the issuer is not simulated
 import type { IncomingMessage } from 'node:http';
@@ -13,6 +14,8 @@ import { readSettingsFile } from '../input/settings-file.js';
 import { printable } from '../input/terminal-text.js';
 import type { NodeEvent } from '../diagnostics/node-event.js';
 import { builtin } from '../system/package-files.js';
+import { isNetworkError, isTransientStatus, SERVICE_PAUSES } from '../concurrency/outside-services.js';
+import { retryWithin } from '../concurrency/retry.js';
 import { SerialQueue } from '../concurrency/serial-queue.js';
 import { shown } from '../errors/shown.js';
 import { obstacleToFetching, type TokenOptions } from './token-options.js';
@@ -158,14 +161,21 @@ export class IssuerKeys {
     return keysUrl;
   }
 
-  async #get(url: string, headers: Record<string, string> = {}): Promise<unknown> {
+  #get(url: string, headers: Record<string, string> = {}): Promise<unknown> {
+    const policy = { ...SERVICE_PAUSES, timeoutMs: FETCH_MS, signal: this.#stopping.signal };
+    return retryWithin(this.#parts.environment, policy, (leftMs) => this.#getOnce(url, headers, leftMs));
+  }
+
+  /** @throws VarveError CONNECTION_LOST if another attempt may succeed */
+  async #getOnce(url: string, headers: Record<string, string>, timeoutMs: number): Promise<unknown> {
     const { environment } = this.#parts;
     const { signal } = this.#stopping;
     const request = new AbortController();
     const abort = (): void => request.abort(new Error(`no answer within ${FETCH_MS} ms`));
     signal.throwIfAborted();
     signal.addEventListener('abort', abort);
-    const timer = environment.after(FETCH_MS, abort);
+    const timer = environment.after(Math.ceil(timeoutMs), abort);
+    let status = 0;
     try {
       const { get } = builtin(new URL(url).protocol === 'https:' ? 'https' : 'http');
       const response = await new Promise<IncomingMessage>((resolve, reject) => {
@@ -176,9 +186,10 @@ export class IssuerKeys {
         };
         get(url, options, resolve).on('error', reject);
       });
+      status = response.statusCode!;
       // A redirect could lead away from TLS, or take the bearer token elsewhere.
-      if (response.statusCode !== 200)
-        throw new Error(`status ${response.statusCode}${response.headers.location ? ', an unexpected redirect' : ''}`);
+      if (status !== 200)
+        throw new Error(`status ${status}${response.headers.location ? ', an unexpected redirect' : ''}`);
       const chunks: Uint8Array[] = [];
       let bytes = 0;
       for await (const chunk of response) {
@@ -188,8 +199,11 @@ export class IssuerKeys {
       }
       return JSON.parse(new TextDecoder().decode(Buffer.concat(chunks)));
     } catch (error) {
-      const { message, code } = (request.signal.reason ?? error) as NodeJS.ErrnoException;
-      throw new Error(`${url}: ${message || code}`);
+      const cause = (request.signal.reason ?? error) as NodeJS.ErrnoException;
+      const message = `${url}: ${cause.message || cause.code}`;
+      throw isTransientStatus(status) || isNetworkError(cause)
+        ? new VarveError('CONNECTION_LOST', message)
+        : new Error(message);
     } finally {
       environment.cancel(timer);
       signal.removeEventListener('abort', abort);

@@ -12,7 +12,9 @@ export interface RetryPolicy {
   readonly timeoutMs?: number;
   /** Creates the error for a timeout. Default: the last error. */
   readonly timedOut?: (last: VarveError) => Error;
-  /** Pauses double from 5 ms up to this. Default 250 ms. */
+  /** The first pause. Default 5 ms. */
+  readonly minPauseMs?: number;
+  /** Pauses double up to this. Default 250 ms. */
   readonly maxPauseMs?: number;
   /** Aborts the retries; `retry` then throws the signal's reason. */
   readonly signal?: AbortSignal;
@@ -39,7 +41,8 @@ export async function retryWithin<T>(
   policy: RetryPolicy,
   attempt: (leftMs: number) => Promise<T>,
 ): Promise<T> {
-  const { when, timeoutMs = Number.POSITIVE_INFINITY, timedOut, maxPauseMs = CALL_BACKOFF.maxMs, signal } = policy;
+  const { when, timeoutMs = Number.POSITIVE_INFINITY, timedOut, signal } = policy;
+  const { minPauseMs = CALL_BACKOFF.minMs, maxPauseMs = CALL_BACKOFF.maxMs } = policy;
   const deadline = environment.monotonic() + timeoutMs;
   for (let failures = 0, leftMs = timeoutMs; ; failures++) {
     signal?.throwIfAborted();
@@ -47,7 +50,7 @@ export async function retryWithin<T>(
       return await attempt(leftMs);
     } catch (error) {
       if (!(error instanceof VarveError && (when?.(error) ?? error.retriable))) throw error;
-      const pauseMs = backoffMs({ minMs: CALL_BACKOFF.minMs, maxMs: maxPauseMs }, failures);
+      const pauseMs = backoffMs({ minMs: minPauseMs, maxMs: maxPauseMs }, failures);
       leftMs = deadline - environment.monotonic();
       if (leftMs > 0) await sleep(environment, Math.min(leftMs, pauseMs), signal);
       leftMs = deadline - environment.monotonic();

@@ -19,6 +19,8 @@ export class Issuer {
   /** The published keys. The first one signs tokens. */
   keys: SigningKey[] = [];
   isDown = false;
+  /** The answers to the next requests: a status, or a reset connection. */
+  failures: (number | 'reset')[] = [];
   /** The number of requests for the keys. */
   fetches = 0;
   /** Every token that the issuer has created. */
@@ -32,7 +34,9 @@ export class Issuer {
     if (url === '/keys') this.fetches = this.authorizations.push(headers.authorization);
     const discovery = { issuer: this.url, jwks_uri: this.keysUrl ?? `${this.url}/keys` };
     const keys = { keys: this.keys.map(({ jwk }) => jwk) };
-    response.statusCode = this.isDown ? 503 : 200;
+    const failure = this.failures.shift();
+    if (failure === 'reset') return void response.socket!.resetAndDestroy();
+    response.statusCode = failure ?? (this.isDown ? 503 : 200);
     response.end(JSON.stringify(url === '/keys' ? keys : discovery));
   });
 

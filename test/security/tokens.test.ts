@@ -25,7 +25,7 @@ async function start(given: Partial<TokenOptions> | ((issuer: Issuer) => Partial
     ...systemEnvironment,
     monotonic: () => clock.ms,
     after(ms, task) {
-      const isTimeout = ms > 2000;
+      const isTimeout = task.name === 'abort';
       if (!isTimeout) clock.ms += ms;
       return systemEnvironment.after(isTimeout ? 120_000 : 0, task);
     },
@@ -70,13 +70,31 @@ test('an invalid token is refused with the reason', async () => {
     [{ sub: 'CN=admin,O=Example' }, 'is reserved'],
     [{ sub: 'CN:admin' }, 'is reserved'],
     [{ groups: [{ name: 'ops' }] }, 'not a list of names'],
-    [{ _claim_names: { groups: 'elsewhere' } }, 'not a list of names'],
+    [{ _claim_names: { groups: 'src1' } }, 'only the groups that are assigned to this application'],
+    [{ hasgroups: true }, 'only the groups that are assigned to this application'],
     [{ groups: ['x'.repeat(9000)] }, 'its groups take more than 8192 bytes'],
     [{ padding: 'x'.repeat(40_000) }, 'longer than 32768 bytes'],
   ] as const)
     await expect(verify(claims), reason).rejects.toThrow(reason);
   await expect(verify({}, await newKey('first', 'ES384'))).rejects.toThrow('algorithm is not allowed');
   expect((await verify({ nbf: now + 30 })).user).toBe('alice');
+});
+
+test("Entra's signs of too many groups do not refuse a token whose groups come from another claim", async () => {
+  const { verify } = await start({ groupsClaim: 'roles' });
+  const claims = { roles: ['shop'], hasgroups: true, _claim_names: { groups: 'src1' } };
+  expect((await verify(claims)).groups).toEqual(['shop']);
+});
+
+test.each([
+  [[503, 429, 'reset'], true],
+  [[404], false],
+  [[501], false],
+])('after the answers %j, a fetch of the keys succeeds: %s', async (failures, succeeds) => {
+  const { issuer, verify } = await start(({ url }) => ({ jwksUrl: `${url}/keys` }));
+  issuer.failures = [...failures];
+  expect(await verify().then(Boolean, () => false)).toBe(succeeds);
+  expect(issuer.fetches).toBe(failures.length + Number(succeeds));
 });
 
 test('a new key is accepted at once, and a withdrawn one is refused after the next fetch', async () => {
