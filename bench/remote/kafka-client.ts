@@ -10,11 +10,14 @@ import {
 import { Fetch, ListOffsets } from '../../src/brokers/kafka/protocol/apis/data.js';
 import { InitProducerId } from '../../src/brokers/kafka/protocol/apis/transactions.js';
 import { Errors } from '../../src/brokers/kafka/protocol/errors.js';
+import { retry } from '../../src/concurrency/retry.js';
 import { VarveError } from '../../src/errors/errors.js';
 import type { HostAndPort } from '../../src/input/address.js';
 import { printable } from '../../src/input/terminal-text.js';
+import { ClusterReader } from '../../src/kafka-client/cluster-reader.js';
 import { EARLIEST, KafkaCluster, LATEST, TOPIC_RESOURCE, wholeBatches } from '../../src/kafka-client/kafka-cluster.js';
 import { lastOffsetAt } from '../../src/record/record-batch.js';
+import { systemEnvironment } from '../../src/system/environment.js';
 import { RETAINED_SEGMENT_BYTES, type TakeFetched } from '../cluster/cluster.js';
 import { say } from '../machine/workspace.js';
 import { type CellSettings, isIdempotent } from '../plan/plan.js';
@@ -62,32 +65,44 @@ export class KafkaClient extends KafkaCluster implements RemoteClient {
       ...(minInSyncReplicas ? [{ name: 'min.insync.replicas', value: `${minInSyncReplicas}` }] : []),
     ];
     const topics = [{ name, numPartitions: partitions, replicationFactor: replicas, configs }];
-    const response = await (await this.#controller()).request(CreateTopics, 3, { topics, timeoutMs: TIMEOUT_MS });
-    checked(`create topic ${name}`, response.topics[0]);
+    let isSent = false;
+    await this.#reconnecting(async () => {
+      const controller = await this.#controller();
+      const isRepeat = isSent;
+      isSent = true;
+      const [created] = (await controller.request(CreateTopics, 3, { topics, timeoutMs: TIMEOUT_MS })).topics;
+      // The request whose response was lost may have created it.
+      if (!(isRepeat && created?.errorCode === Errors.TOPIC_ALREADY_EXISTS)) checked(`create topic ${name}`, created);
+    });
+    await this.#withFreshLeaders(name, `topic ${name} to open`, () => this.#requireOpen(name));
+  }
+
+  /** The metadata names a new partition's leader before that broker has opened the log. Until then, it refuses every request for it. */
+  async #requireOpen(topic: string): Promise<void> {
+    const { partitions } = checked('describe the topic', (await this.metadata([topic])).topics[0]);
+    const led = partitions.map(({ partitionIndex: index, leaderId: leader }) => ({ topic, index, leader }));
+    const refusal = (await new ClusterReader(this).offsets(led, LATEST)).find((found) => typeof found === 'string');
+    if (refusal !== undefined) throw new Error(`a partition is ${refusal}`);
   }
 
   async deleteTopic(name: string): Promise<void> {
-    const { responses } = await (await this.#controller()).request(DeleteTopics, 3, {
-      topicNames: [name],
-      timeoutMs: TIMEOUT_MS,
-    });
+    const { responses } = await this.#reconnecting(async () =>
+      (await this.#controller()).request(DeleteTopics, 3, { topicNames: [name], timeoutMs: TIMEOUT_MS }),
+    );
     if (responses[0]?.errorCode !== Errors.UNKNOWN_TOPIC_OR_PARTITION) checked('delete it', responses[0]);
   }
 
   async producer(cell: CellSettings, topic: string): Promise<KafkaProducer> {
     // The producer never retries, so it must not start with leaders that have moved since an earlier measurement.
     this.#leaders.delete(topic);
-    const [leaders, configs, identity] = await Promise.all([
-      this.#leadersOf(topic),
-      this.#configs(topic),
+    const [configs, identity] = await Promise.all([
+      this.#reconnecting(() => this.#configs(topic)),
       isIdempotent(cell) ? this.#producerId() : undefined,
     ]);
-    const open = async (leader: HostAndPort) =>
-      [leader, await KafkaConnection.open(leader, this.security, this.closed)] as const;
-    const connections = new Map(await Promise.all([...new Set(leaders)].map(open)));
+    const connections = await this.#withFreshLeaders(topic, `the leaders of ${topic}`, () => this.#openLeaders(topic));
     const throttled = (ms: number): void =>
       this.#distort('quota', `The cluster throttled the producers (by ${ms} ms): raise this user's quota.`);
-    for (const connection of connections.values()) connection.onThrottle = throttled;
+    for (const connection of connections) connection.onThrottle = throttled;
     const codec = configs['compression.type'] ?? 'producer';
     if (codec !== 'producer')
       this.#distort(
@@ -96,21 +111,33 @@ export class KafkaClient extends KafkaCluster implements RemoteClient {
       );
     const key = `${topic} ${cell.compression} ${cell.batch}`;
     if (!this.#estimates.has(key)) this.#estimates.set(key, new CompressionEstimate());
-    return new KafkaProducer(
-      cell,
-      topic,
-      leaders.map((leader) => connections.get(leader)!),
-      this.#estimates.get(key)!,
-      identity,
-    );
+    return new KafkaProducer(cell, topic, connections, this.#estimates.get(key)!, identity);
+  }
+
+  /** Opens a new connection to each leader. @returns them by partition */
+  async #openLeaders(topic: string): Promise<KafkaConnection[]> {
+    const leaders = await this.#leadersOf(topic);
+    const open = (leader: HostAndPort): Promise<KafkaConnection> =>
+      KafkaConnection.open(leader, this.security, this.closed);
+    const opening = new Map([...new Set(leaders)].map((leader) => [leader, open(leader)]));
+    return Promise.all(leaders.map((leader) => opening.get(leader)!)).catch((error: unknown) => {
+      for (const each of opening.values())
+        each.then(
+          (connection) => connection.close(),
+          () => {},
+        );
+      throw error;
+    });
   }
 
   /** Before Kafka 2.8, idempotence needs a right of its own, and some other systems lack it. */
-  async allowsIdempotence(): Promise<boolean> {
-    const broker = await this.anyBroker();
-    if (!broker.apiKeys.includes(InitProducerId.key)) return false;
-    const { errorCode } = await broker.request(InitProducerId, 1, IDEMPOTENT_ONLY);
-    return errorCode === 0 || errorName(errorCode).startsWith('COORDINATOR_');
+  allowsIdempotence(): Promise<boolean> {
+    return this.#reconnecting(async () => {
+      const broker = await this.anyBroker();
+      if (!broker.apiKeys.includes(InitProducerId.key)) return false;
+      const { errorCode } = await broker.request(InitProducerId, 1, IDEMPOTENT_ONLY);
+      return errorCode === 0 || errorName(errorCode).startsWith('COORDINATOR_');
+    });
   }
 
   /** A new broker has no ids to give out at first. */
@@ -124,21 +151,26 @@ export class KafkaClient extends KafkaCluster implements RemoteClient {
   }
 
   async describeTopic(name: string): Promise<RemoteTopic> {
-    const [topic] = (await this.metadata([name])).topics;
+    const [topic] = (await this.#reconnecting(() => this.metadata([name]))).topics;
     const { partitions } = checked(`describe topic ${name}`, topic);
     return {
       leaders: partitions.map(({ leaderId }) => leaderId),
       replicas: partitions[0]?.replicaNodes.length ?? 0,
-      configs: await this.#configs(name),
+      configs: await this.#reconnecting(() => this.#configs(name)),
     };
   }
 
   /** The topics that the user may describe, with the number of their partitions. */
   async listTopics(): Promise<Map<string, number>> {
-    return new Map((await this.metadata(null)).topics.map(({ name, partitions }) => [name!, partitions.length]));
+    const { topics } = await this.#reconnecting(() => this.metadata(null));
+    return new Map(topics.map(({ name, partitions }) => [name!, partitions.length]));
   }
 
-  async layout(names: readonly string[]): Promise<ClusterLayout> {
+  layout(names: readonly string[]): Promise<ClusterLayout> {
+    return this.#reconnecting(() => this.#readLayout(names));
+  }
+
+  async #readLayout(names: readonly string[]): Promise<ClusterLayout> {
     const metadata = await this.metadata(names);
     const racks = new Map(metadata.brokers.map(({ nodeId, rack }) => [nodeId, rack ?? '']));
     const connection = await this.anyBroker();
@@ -260,18 +292,30 @@ export class KafkaClient extends KafkaCluster implements RemoteClient {
     return Object.fromEntries((results[0]?.configs ?? []).map(({ name, value }) => [name, value ?? undefined]));
   }
 
+  /** Repeats a request that is not measured, if it has lost its connection. A broker's refusal is final. */
+  #reconnecting<T>(ask: () => Promise<T>): Promise<T> {
+    const when = ({ code }: VarveError): boolean => code === 'CONNECTION_LOST' && !this.closed.aborted;
+    return retry(systemEnvironment, { when, timeoutMs: TIMEOUT_MS }, ask);
+  }
+
+  #atLeader<T>(topic: string, partition: number, ask: (leader: KafkaConnection) => Promise<T>): Promise<T> {
+    return this.#withFreshLeaders(topic, `the leader of ${topic}-${partition}`, async () =>
+      ask(await this.connection((await this.#leadersOf(topic))[partition]!)),
+    );
+  }
+
   /** Retries with fresh metadata: a new topic has no leaders at first. A missing right is not retried. */
-  async #atLeader<T>(topic: string, partition: number, ask: (leader: KafkaConnection) => Promise<T>): Promise<T> {
+  async #withFreshLeaders<T>(topic: string, awaited: string, ask: () => Promise<T>): Promise<T> {
     const attempt = async (): Promise<T | VarveError> => {
       try {
-        return await ask(await this.connection((await this.#leadersOf(topic))[partition]!));
+        return await ask();
       } catch (error) {
         this.#leaders.delete(topic);
         if (error instanceof VarveError && error.code === 'NOT_AUTHORIZED') return error;
         throw error;
       }
     };
-    const outcome = await untilReady(`the leader of ${topic}-${partition}`, [], attempt, TIMEOUT_MS);
+    const outcome = await untilReady(awaited, [], attempt, TIMEOUT_MS);
     if (outcome instanceof VarveError) throw outcome;
     return outcome;
   }

@@ -54,6 +54,9 @@ export interface Survey {
   readonly topics: readonly TopicRow[];
 }
 
+/** A broker that is down is reported, and not waited for. */
+const RECONNECTS = 2;
+
 export type SurveyedClient = Pick<KafkaClient, 'layout' | 'broker'>;
 
 const TOPICS_PER_GROUP = 100;
@@ -69,7 +72,7 @@ export async function survey(
   onProgress: (done: number, fetchedBytes: number) => void,
 ): Promise<Survey> {
   const [startedAt, beganMs] = [new Date().toISOString(), performance.now()];
-  const reader = new ClusterReader(client);
+  const reader = new ClusterReader(client, RECONNECTS);
   const rows = new Map<string, TopicRow>();
   const notes = new Set<string>();
   const unfinished = new Map(topics);

@@ -5,6 +5,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { DescribeLogDirs } from '../brokers/kafka/protocol/apis/admin.js';
 import { Fetch, ListOffsets } from '../brokers/kafka/protocol/apis/data.js';
+import { VarveError } from '../errors/errors.js';
 import { type KafkaCluster, wholeBatches } from './kafka-cluster.js';
 import { errorName, type KafkaConnection, TIMEOUT_MS } from './kafka-connection.js';
 
@@ -38,13 +39,16 @@ type Answers<T> = (readonly [topic: string, index: number, answer: T | Refusal])
 
 export class ClusterReader {
   readonly #client: Pick<KafkaCluster, 'broker'>;
+  readonly #repeats: number;
   readonly #hung = new Map<number, Refusal>();
   #nextFetchMs = 0;
   requests = 0;
   fetchedBytes = 0;
 
-  constructor(client: Pick<KafkaCluster, 'broker'>) {
+  /** @param repeats how often a request is repeated if its connection is lost; none for a caller that repeats its own calls */
+  constructor(client: Pick<KafkaCluster, 'broker'>, repeats = 0) {
     this.#client = client;
+    this.#repeats = repeats;
   }
 
   /** @param isolationLevel with 1, the latest offset is the last stable one */
@@ -125,7 +129,11 @@ export class ClusterReader {
     );
   }
 
-  async #ask<T extends object>(broker: number, ask: (to: KafkaConnection) => Promise<T>): Promise<T | Refusal> {
+  async #ask<T extends object>(
+    broker: number,
+    ask: (to: KafkaConnection) => Promise<T>,
+    repeats = this.#repeats,
+  ): Promise<T | Refusal> {
     if (this.#hung.has(broker)) return this.#hung.get(broker)!;
     const beganMs = performance.now();
     this.requests += 1;
@@ -134,7 +142,8 @@ export class ClusterReader {
     } catch (error) {
       const refusal = `unreachable: broker ${broker}, ${(error as Error).message.split(';')[0]}`;
       if (performance.now() - beganMs > HUNG_MS) this.#hung.set(broker, refusal);
-      return refusal;
+      const isLost = error instanceof VarveError && error.code === 'CONNECTION_LOST';
+      return isLost && repeats > 0 ? this.#ask(broker, ask, repeats - 1) : refusal;
     }
   }
 }

@@ -19,6 +19,8 @@ const MAX_FRAME_BYTES = 128 * 2 ** 20;
 /** Apache Kafka has served AlterReplicaLogDirs since 1.0. Systems with a storage engine of their own have no use for it. */
 const ALTER_REPLICA_LOG_DIRS = 34;
 const MAX_SCRAM_ITERATIONS = 1_000_000;
+/** Kafka refuses a second re-authentication within this time. */
+const MIN_RENEWAL_INTERVAL_MS = 1000;
 
 interface PasswordLogin {
   readonly mechanism: string;
@@ -40,6 +42,8 @@ export interface KafkaSecurity {
   /** Where the user sets TLS and SASL, for error messages. */
   readonly loginFlags?: string;
 }
+
+type Written = (error?: Error | null) => void;
 
 interface Outcome {
   readonly errorCode: number;
@@ -67,6 +71,11 @@ export class KafkaConnection {
   readonly #socket: Socket;
   readonly #clientId: string;
   readonly #pending = new Map<number, { resolve(frame: Buffer): void; reject(error: Error): void }>();
+  readonly #login: KafkaSecurity['sasl'];
+  /** When the SASL session is due for renewal, by `performance.now()`. */
+  #renewAtMs = Number.POSITIVE_INFINITY;
+  /** The requests that wait while the session is renewed, in their order; undefined at other times. */
+  #held: (() => void)[] | undefined;
   #correlationId = 0;
   readonly #length: Buffer = Buffer.alloc(LENGTH_BYTES);
   /** What is being received: a response's length, and then the whole response. */
@@ -81,9 +90,10 @@ export class KafkaConnection {
 
   private constructor(
     { host, port }: HostAndPort,
-    { tls, clientId, loginFlags = 'the --tls and --sasl flags or --command-config' }: KafkaSecurity,
+    { tls, sasl, clientId, loginFlags = 'the --tls and --sasl flags or --command-config' }: KafkaSecurity,
   ) {
     this.#clientId = clientId ?? 'varve-bench';
+    this.#login = sasl;
     const socket: InPlaceSocket = tls
       ? connectTls({ host, port, ...tls, ...(isIP(host) === 0 && { servername: host }) })
       : inPlaceSocket().connect({ host, port });
@@ -97,13 +107,15 @@ export class KafkaConnection {
     });
     socket.on('close', () => {
       const hint = this.#correlationId <= 2 ? `; check the address, and ${loginFlags}` : '';
-      this.failure = new VarveError('CONNECTION_LOST', `${formatAddress({ host, port })}: ${reason}${hint}`);
+      this.failure ??= new VarveError('CONNECTION_LOST', `${formatAddress({ host, port })}: ${reason}${hint}`);
       for (const { reject } of this.#pending.values()) reject(this.failure);
     });
   }
 
   /** @param signal closes the connection, also while it is being opened */
   static async open(address: HostAndPort, security: KafkaSecurity, signal?: AbortSignal): Promise<KafkaConnection> {
+    // A broker gives a new connection little time to log in, so any wait for the token's endpoint comes first.
+    if (security.sasl !== undefined && 'token' in security.sasl) await security.sasl.token();
     const connection = new KafkaConnection(address, security);
     if (signal !== undefined) addAbortSignal(signal, connection.#socket);
     try {
@@ -127,35 +139,60 @@ export class KafkaConnection {
     return Math.max(min, Math.min(max, this.#maxVersions.get(key) ?? min));
   }
 
-  async request<A extends Api>(
+  request<A extends Api>(api: A, version: number, body: Encodable<A['request']>): Promise<Decoded<A['response']>> {
+    return new Promise((resolve) => this.#inSession(() => resolve(this.#requestNow(api, version, body))));
+  }
+
+  /** Sends a request that has no response. @param written called once the kernel has the request */
+  write<A extends Api>(api: A, version: number, body: Encodable<A['request']>, written?: Written): void {
+    this.#inSession(() => this.#writeNow(api, version, body, written));
+  }
+
+  close(): void {
+    this.#socket.destroy();
+  }
+
+  /**
+   * Sends at once, or after logging in again. A broker closes a connection that sends anything else during a login, or after the end of
+   * its session (KIP-368).
+   */
+  #inSession(send: () => void): void {
+    if (this.#held === undefined && performance.now() >= this.#renewAtMs) void this.#renewSession();
+    if (this.#held === undefined) send();
+    else this.#held.push(send);
+  }
+
+  /** Never rejects. If the login fails, the connection and the held requests fail with its error. */
+  async #renewSession(): Promise<void> {
+    const held: (() => void)[] = [];
+    this.#held = held;
+    await this.#logIn(this.#login!).catch((error: VarveError) => {
+      this.failure ??= error;
+      this.close();
+    });
+    this.#held = undefined;
+    for (const send of held) send();
+  }
+
+  async #requestNow<A extends Api>(
     api: A,
     version: number,
     body: Encodable<A['request']>,
   ): Promise<Decoded<A['response']>> {
     if (this.failure !== undefined) throw this.failure;
     const frame = new Promise<Buffer>((resolve, reject) => this.#pending.set(this.#correlationId, { resolve, reject }));
-    this.write(api, version, body);
+    this.#writeNow(api, version, body);
     const response = decodeResponse(api, version, await frame);
     const { throttleTimeMs = 0 } = response as { throttleTimeMs?: number };
     if (throttleTimeMs > 0) this.onThrottle?.(throttleTimeMs);
     return response;
   }
 
-  /** Sends a request that has no response. @param written called once the kernel has the request */
-  write<A extends Api>(
-    api: A,
-    version: number,
-    body: Encodable<A['request']>,
-    written?: (error?: Error | null) => void,
-  ): void {
+  #writeNow<A extends Api>(api: A, version: number, body: Encodable<A['request']>, written?: Written): void {
     const parts = encodeRequest(api, { version, correlationId: this.#correlationId++, clientId: this.#clientId }, body);
     this.#socket.cork();
     for (const [i, part] of parts.entries()) this.#socket.write(part, i === parts.length - 1 ? written : undefined);
     this.#socket.uncork();
-  }
-
-  close(): void {
-    this.#socket.destroy();
   }
 
   #receive(chunk: Buffer): void {
@@ -184,7 +221,7 @@ export class KafkaConnection {
 
   async #logIn(login: PasswordLogin | TokenLogin): Promise<void> {
     const { mechanism } = login;
-    const { errorCode, mechanisms } = await this.request(SaslHandshake, 1, { mechanism });
+    const { errorCode, mechanisms } = await this.#requestNow(SaslHandshake, 1, { mechanism });
     checked(`log in with ${mechanism}`, {
       errorCode,
       errorMessage: `the broker offers ${mechanisms.join(', ') || 'no SASL'}`,
@@ -192,8 +229,16 @@ export class KafkaConnection {
     return 'token' in login ? this.#presentToken(login) : this.#provePassword(login);
   }
 
+  /** The last response of a login tells the session's lifetime. Half of it is left for requests that the broker has not read yet. */
   async #exchange(what: string, text: string): Promise<string> {
-    return `${checked(what, await this.request(SaslAuthenticate, 0, { authBytes: Buffer.from(text) })).authBytes}`;
+    const version = this.versionOf(SaslAuthenticate, 0, 1);
+    const response = await this.#requestNow(SaslAuthenticate, version, { authBytes: Buffer.from(text) });
+    const { authBytes, sessionLifetimeMs } = checked(what, response);
+    this.#renewAtMs =
+      sessionLifetimeMs > 0
+        ? performance.now() + Math.max(MIN_RENEWAL_INTERVAL_MS, sessionLifetimeMs / 2)
+        : Number.POSITIVE_INFINITY;
+    return `${authBytes}`;
   }
 
   /** Authenticates with SASL OAUTHBEARER (RFC 7628), in which any challenge from the server is a refusal. */
