@@ -228,7 +228,7 @@ function switchOutcome(json: readonly SwitchResult[]): Outcome {
 /** Also warns of what a comparison of topics does not cover. */
 async function namesToCompare(clusters: Clusters, patterns: readonly string[]): Promise<string[]> {
   for (const note of (await compareAcls(clusters)).notes) clusters.warn(note);
-  return chosenWithHidden(clusters, await clusters.source.topics(), patterns);
+  return chosenWithHidden(clusters, await patiently(() => clusters.source.topics()), patterns);
 }
 
 function comparisonProgress(line: ProgressLine): OnCompared {

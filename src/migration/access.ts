@@ -14,6 +14,7 @@ import { VarveError } from '../errors/errors.js';
 import type { KafkaCluster } from '../kafka-client/kafka-cluster.js';
 import { errorOf } from '../kafka-client/kafka-connection.js';
 import type { AclRule } from '../main.js';
+import { patiently } from './failures.js';
 import type { Source } from './source.js';
 import type { Clusters } from './target.js';
 
@@ -45,7 +46,7 @@ export interface AclComparison {
 export async function compareAcls({ source, target }: Clusters, isOptional = true): Promise<AclComparison> {
   const unknown = (obstacle: string): AclComparison => ({ rules: [], missing: [], obstacle, notes: [obstacle] });
   const list = question(DescribeAcls, 1, ALL_ACLS);
-  const response = await (isOptional ? source.optional(list) : list(source));
+  const response = await (isOptional ? source.optional(list) : patiently(() => list(source)));
   if (response === undefined) return unknown('the source does not list its ACLs');
   if (response.errorCode === Errors.CLUSTER_AUTHORIZATION_FAILED)
     return unknown("the source's user lacks Describe on the cluster, so ACLs, sizes and some groups are hidden");

@@ -16,7 +16,7 @@ import { GroupCopier } from './group-offsets.js';
 import { sourceGroups } from './groups.js';
 import type { PartitionCopy } from './partition-copy.js';
 import { requireCopyable } from './plan.js';
-import { chosen, type Fetched, hasPrefixes, type SourceConfigs, type SourceTopic } from './source.js';
+import { chosen, type Fetched, hasPrefixes, noRecordsAt, type SourceConfigs, type SourceTopic } from './source.js';
 import {
   alterCopy,
   type Clusters,
@@ -379,7 +379,7 @@ export class Copier {
     const wasBehind = job.copy.lag > 0;
     const bytes = answer === undefined ? 0 : await job.copy.store(answer, fetchedAtMs);
     if (answer !== undefined && bytes === 0 && wasBehind && job.copy.lag > 0)
-      throw new VarveError('TIMEOUT', `the source returns no records at offset ${job.copy.position!.offset}`);
+      throw noRecordsAt(job.copy.position!.offset);
     this.#bytes += bytes;
     job.failure = undefined;
     // Idle partitions become due together, so that they share a fetch.

@@ -1,4 +1,5 @@
 /** Copies the committed offsets of the source's groups, and compares them on both sides. */
+import { SHARE_PROTOCOL } from '../brokers/kafka/groups/members.js';
 import { askBroker } from '../client/admin/group-offsets.js';
 import type { ClusterClient } from '../client/cluster-client.js';
 import { type GroupOffset, offsetRowOf } from '../cluster/group-store.js';
@@ -7,7 +8,7 @@ import type { VarveError } from '../errors/errors.js';
 import { inParallel } from '../concurrency/in-parallel.js';
 import { allPages } from '../rpc/pages.js';
 import { expected, mayPass, patiently } from './failures.js';
-import { forbiddenGroup, placeOf, type SourceGroup, sourceGroups } from './groups.js';
+import { placeOf, type SourceGroup, sourceGroups, unreadableGroups } from './groups.js';
 import { type Clusters, PARALLEL_REQUESTS } from './target.js';
 
 const COMMIT_BYTES = 128 * 1024;
@@ -21,9 +22,14 @@ function byPlace(offsets: readonly GroupOffset[]): ByPlace {
   return new Map(offsets.map((each) => [placeOf(each), each]));
 }
 
-async function targetOffsets(target: ClusterClient, name: string): Promise<ByPlace> {
+/** The group's protocol and name on Varve. */
+function keyOf({ type, name }: SourceGroup): string {
+  return `${type === 'share' ? SHARE_PROTOCOL : 'kafka'} ${name}`;
+}
+
+async function targetOffsets(target: ClusterClient, group: SourceGroup): Promise<ByPlace> {
   const rows = await allPages(async (from) => {
-    const [, ...page] = await askBroker(target, ['offsets', `kafka ${name}`, from]);
+    const [, ...page] = await askBroker(target, ['offsets', keyOf(group), from]);
     return page;
   });
   return byPlace(
@@ -43,9 +49,9 @@ export async function groupDifferences(
   topic: string,
 ): Promise<string[]> {
   const differences: string[][] = [];
-  await inParallel(groups.entries(), PARALLEL_REQUESTS, async ([i, { name, offsets }]) => {
-    const wanted = offsets.filter((each) => each.topic === topic);
-    if (wanted.length > 0) differences[i] = await patiently(() => compareGroup(clusters, name, wanted));
+  await inParallel(groups.entries(), PARALLEL_REQUESTS, async ([i, group]) => {
+    const wanted = group.offsets.filter((each) => each.topic === topic);
+    if (wanted.length > 0) differences[i] = await patiently(() => compareGroup(clusters, group, wanted));
   });
   return differences.flat();
 }
@@ -53,12 +59,13 @@ export async function groupDifferences(
 /** A group that is consuming is never at one offset on both sides. Its copy must get to where it was, and not beyond where it is. */
 async function compareGroup(
   { source, target }: Clusters,
-  name: string,
+  listed: SourceGroup,
   wanted: readonly GroupOffset[],
 ): Promise<string[]> {
+  const { name } = listed;
   const { environment } = target;
   for (const deadline = environment.monotonic() + CATCH_UP_MS; ; await sleep(environment, POLL_MS)) {
-    const actual = await targetOffsets(target, name);
+    const actual = await targetOffsets(target, listed);
     const unequal = wanted.filter((each) => differenceOf(each, actual) !== undefined);
     if (unequal.length === 0) return [];
     const [group] = await sourceGroups(source, { only: name });
@@ -85,7 +92,7 @@ function differenceOf(wanted: GroupOffset, actual: ByPlace): string | undefined 
 export class GroupCopier {
   readonly #clusters: Clusters;
   readonly #migration: string;
-  /** The offsets that were last copied, by group and partition. Offsets that were copied below feature level 9 carry no mark. */
+  /** The offsets that were last copied, by group and partition. Those of share groups, and those that were copied below feature level 9, carry no mark. */
   readonly #copied = new Map<string, Map<string, number>>();
 
   constructor(clusters: Clusters, migration: string) {
@@ -97,9 +104,9 @@ export class GroupCopier {
   async copy(groups: readonly SourceGroup[], limitOf: (place: GroupOffset) => number | undefined): Promise<void> {
     const names = new Set(groups.map(({ name }) => name));
     for (const name of this.#copied.keys()) if (!names.has(name)) this.#copied.delete(name);
+    for (const problem of unreadableGroups(groups)) this.#clusters.warn(problem);
     let failure: unknown;
     await inParallel(groups, PARALLEL_REQUESTS, async (group) => {
-      if (group.isForbidden) this.#clusters.warn(forbiddenGroup(group));
       await this.#copyGroup(group, limitOf).catch((error: VarveError) => {
         if (mayPass(expected(error))) failure = error;
         else this.#clusters.warn(`the offsets of group "${group.name}" are not copied. On Varve: ${error.message}`);
@@ -108,11 +115,12 @@ export class GroupCopier {
     if (failure !== undefined) throw failure;
   }
 
-  async #copyGroup({ name, offsets }: SourceGroup, limitOf: (place: GroupOffset) => number | undefined): Promise<void> {
+  async #copyGroup(group: SourceGroup, limitOf: (place: GroupOffset) => number | undefined): Promise<void> {
+    const { name, offsets } = group;
     const { target, warn } = this.#clusters;
     const wanted = offsets.map((each) => ({ each, limit: limitOf(each) })).filter(({ limit }) => limit !== undefined);
     if (wanted.length === 0) return;
-    const actual = await targetOffsets(target, name);
+    const actual = await targetOffsets(target, group);
     const copied = this.#copied.get(name) ?? new Map<string, number>();
     this.#copied.set(name, copied);
     const changes: GroupOffset[] = [];
@@ -130,7 +138,7 @@ export class GroupCopier {
       const some: GroupOffset[] = [];
       for (let bytes = 0; bytes < COMMIT_BYTES && changes.length > 0; some.push(changes.pop()!))
         bytes += Buffer.byteLength(JSON.stringify(changes.at(-1)));
-      await askBroker(target, ['commit', `kafka ${name}`, some.map(offsetRowOf), this.#migration]);
+      await askBroker(target, ['commit', keyOf(group), some.map(offsetRowOf), this.#migration]);
       for (const each of some) copied.set(placeOf(each), each.offset);
     }
   }

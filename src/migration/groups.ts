@@ -1,10 +1,11 @@
-/** The source's consumer groups, with their committed offsets and their members. */
+/** The source's groups, with their offsets and their members. A share group's offset is that of its first unfinished record. */
 import {
   ConsumerGroupDescribe,
   DescribeGroups,
   ListGroups,
   OffsetFetch,
 } from '../brokers/kafka/protocol/apis/groups.js';
+import { DescribeShareGroupOffsets, ShareGroupDescribe } from '../brokers/kafka/protocol/apis/share.js';
 import { Errors } from '../brokers/kafka/protocol/errors.js';
 import { Reader } from '../brokers/kafka/protocol/reader.js';
 import type { GroupOffset } from '../cluster/group-store.js';
@@ -26,8 +27,8 @@ export interface SourceGroup {
   readonly offsets: readonly GroupOffset[];
   /** The topics in which an open transaction commits offsets. */
   readonly unstable: readonly string[];
-  /** The user may not read the group's offsets. */
-  readonly isForbidden: boolean;
+  /** What to do if the group's offsets cannot be read. */
+  readonly obstacle?: string;
 }
 
 interface GroupQuery {
@@ -51,15 +52,17 @@ export async function sourceGroups(
     await inParallel(checked("list the source's groups", listed).groups, PARALLEL_REQUESTS, async (group) => {
       const [name, type] = [group.groupId, group.groupType.toLowerCase()];
       if (only !== undefined && name !== only) return;
-      const committed = type === 'share' ? NOTHING : await committedBy(broker, name, requireStable);
+      const committed = await (type === 'share'
+        ? startOffsetsOf(broker, name)
+        : committedBy(broker, name, requireStable));
       found.push({ name, type, state: group.groupState, coordinator, ...committed });
     });
   });
   return found.sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
-type Committed = Pick<SourceGroup, 'offsets' | 'unstable' | 'isForbidden'>;
-const NOTHING: Committed = { offsets: [], unstable: [], isForbidden: false };
+type Committed = Pick<SourceGroup, 'offsets' | 'unstable' | 'obstacle'>;
+const FORBIDDEN: Committed = { offsets: [], unstable: [], obstacle: "give the source's user Describe on it" };
 
 async function committedBy(broker: KafkaConnection, groupId: string, requireStable: boolean): Promise<Committed> {
   const response = await broker.request(OffsetFetch, broker.versionOf(OffsetFetch, 3, 7), {
@@ -67,7 +70,7 @@ async function committedBy(broker: KafkaConnection, groupId: string, requireStab
     topics: null,
     requireStable,
   });
-  if (response.errorCode === Errors.GROUP_AUTHORIZATION_FAILED) return { ...NOTHING, isForbidden: true };
+  if (response.errorCode === Errors.GROUP_AUTHORIZATION_FAILED) return FORBIDDEN;
   const what = `read the offsets of group "${groupId}"`;
   const [offsets, unstable]: [GroupOffset[], string[]] = [[], []];
   for (const { name: topic, partitions } of checked(what, response).topics) {
@@ -83,7 +86,25 @@ async function committedBy(broker: KafkaConnection, groupId: string, requireStab
         });
     }
   }
-  return { offsets, unstable, isForbidden: false };
+  return { offsets, unstable };
+}
+
+async function startOffsetsOf(broker: KafkaConnection, groupId: string): Promise<Committed> {
+  if (!broker.apiKeys.includes(DescribeShareGroupOffsets.key))
+    return {
+      ...FORBIDDEN,
+      obstacle: "the source does not tell a share group's. Upgrade it to Kafka 4.1, or delete the group",
+    };
+  const [group] = (await broker.request(DescribeShareGroupOffsets, 0, { groups: [{ groupId, topics: null }] })).groups;
+  if (group?.errorCode === Errors.GROUP_AUTHORIZATION_FAILED) return FORBIDDEN;
+  const what = `read the offsets of share group "${groupId}"`;
+  const offsets = checked(what, group).topics.flatMap(({ topicName: topic, partitions }) =>
+    partitions
+      .toSorted((a, b) => a.partitionIndex - b.partitionIndex)
+      .filter((part) => checked(what, part).startOffset >= 0)
+      .map(({ partitionIndex: partition, startOffset: offset }) => ({ topic, partition, offset })),
+  );
+  return { offsets, unstable: [] };
 }
 
 /** The present members of a group. */
@@ -116,6 +137,12 @@ export async function membersOf(
       linger: members.some(({ instanceId }) => instanceId !== null),
     };
   }
+  if (type === 'share') {
+    const [described] = (await broker.request(ShareGroupDescribe, 1, { groupIds: [group] })).groups;
+    if (described?.errorCode === Errors.TOPIC_AUTHORIZATION_FAILED) return unknown;
+    const { members } = checked(what, described);
+    return { ...none, mayRead: (topic) => members.some((each) => each.subscribedTopicNames.includes(topic)) };
+  }
   if (type !== '' && type !== 'classic') return unknown;
   const { groups } = await broker.request(DescribeGroups, broker.versionOf(DescribeGroups, 2, 4), { groups: [group] });
   const { members, protocolData: assignor } = checked(what, groups[0]);
@@ -142,6 +169,9 @@ export function placeOf({ topic, partition }: GroupOffset): string {
   return `${topic}-${partition}`;
 }
 
-export function forbiddenGroup({ name }: SourceGroup): string {
-  return `the offsets of group "${name}" are unknown: give the source's user Describe on it`;
+/** One sentence for each group whose offsets cannot be read. */
+export function unreadableGroups(groups: readonly SourceGroup[]): string[] {
+  return groups.flatMap(({ name, obstacle }) =>
+    obstacle ? `the offsets of group "${name}" are unknown: ${obstacle}` : [],
+  );
 }

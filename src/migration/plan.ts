@@ -17,8 +17,8 @@ import { missingTopic, type Source, type SourceTopic } from './source.js';
 import { type Clusters, isSwitched, PARALLEL_REQUESTS, requireCopy, targetTopics } from './target.js';
 import { chosenWithHidden, unseenGroups } from './visibility.js';
 
-/** A copy begins with a plan, and need not wait long for the groups' coordinators. */
-const GROUPS_MS = 5000;
+/** A copy begins with a plan, and need not wait long for the groups' coordinators, or for the topics' leaders. */
+const WAIT_MS = 5000;
 
 export interface TopicPlan {
   readonly topic: string;
@@ -63,29 +63,33 @@ export async function planMigration(
 ): Promise<Plan> {
   const { source, target } = clusters;
   const [originals, copies, { nodes }] = [
-    await source.topics(),
+    await patiently(() => source.topics()),
     await targetTopics(target),
     await describeCluster(target),
   ];
   const names = await chosenWithHidden(clusters, originals, patterns);
-  const allConfigs = await source.configs(names);
+  const allConfigs = await patiently(() => source.configs(names));
   const sizes = await source.sizes(names.flatMap((name) => originals.get(name)?.partitions ?? []));
   const acls = await compareAcls(clusters);
   const plan: Plan = { topics: [], applications: [], nodes: [], acls: acls.rules, notes: [], problems: [] };
-  const groups = await retry(target.environment, { when: mayPass, timeoutMs: GROUPS_MS }, () =>
+  const groups = await retry(target.environment, { when: mayPass, timeoutMs: WAIT_MS }, () =>
     sourceGroups(source),
   ).catch((error: unknown) => {
     plan.problems.push(`the groups are unknown: ${expected(error).message}`);
     return [];
   });
   let newBytes = 0;
+  const deadline = target.environment.monotonic() + WAIT_MS;
   await inParallel(names, PARALLEL_REQUESTS, async (topic) => {
     const [original, copy] = [originals.get(topic), copies.get(topic)];
     try {
       requireCopyable(original, copy);
       const configs = copiedConfigs(allConfigs.get(topic)!);
-      await requireReadable(source, original);
-      if (readsRecords) await requireCurrentFormat(source, original);
+      const timeoutMs = deadline - target.environment.monotonic();
+      await retry(target.environment, { when: mayPass, timeoutMs }, async () => {
+        await requireReadable(source, original);
+        if (readsRecords) await requireCurrentFormat(source, original);
+      });
       const replicas = Math.min(nodes.length, replicasOf(original));
       const known = original.partitions.flatMap((partition) => sizes.get(partition) ?? []);
       const { properties: _, ...settings } = optionsOf(configs);
@@ -130,13 +134,6 @@ export async function planMigration(
         ? ['some sizes are unknown, so Varve may lack the room']
         : []),
       ...(internal.length > 0 ? [`internal topics are not copied: ${internal.join(', ')}`] : []),
-      ...groups
-        .filter(({ type }) => type === 'share')
-        .map(
-          ({ name }) =>
-            `the progress of share group "${name}" is not copied, so it would skip its backlog: ` +
-            'run kafka-share-groups.sh --reset-offsets on Varve before its consumers start',
-        ),
       ...groups
         .filter(({ type }) => type === 'streams')
         .map(({ name }) => `streams group "${name}" needs group.protocol=classic on Varve`),

@@ -52,7 +52,7 @@ function groupsByTopic(groups: readonly SourceGroup[], names: readonly string[])
   const byTopic = new Map<string, SourceGroup[]>(names.map((name) => [name, []]));
   for (const group of groups) {
     const offsets = groupedBy(group.offsets, ({ topic }) => topic);
-    for (const topic of group.isForbidden ? names : new Set([...offsets.keys(), ...group.unstable]))
+    for (const topic of group.obstacle ? names : new Set([...offsets.keys(), ...group.unstable]))
       byTopic.get(topic)?.push({ ...group, offsets: offsets.get(topic) ?? [] });
   }
   return byTopic;
@@ -88,6 +88,8 @@ export async function activityBetween(source: Source, before: Snapshot, now: Sna
 }
 
 function hasCommitted(before: SourceGroup | undefined, now: SourceGroup, topic: string): boolean {
+  // Retention and expiring locks move a share group's offsets too. Its consumers show as members.
+  if (now.type === 'share') return false;
   // An open transaction hides the offsets that it may replace, and they reappear when it ends.
   if (before?.unstable.includes(topic)) return false;
   const known = new Map(before?.offsets.map((each) => [placeOf(each), each]));

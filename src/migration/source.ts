@@ -1,12 +1,12 @@
 /** The topics and records of the cluster that is copied. Every request only reads. */
 import { DescribeConfigs } from '../brokers/kafka/protocol/apis/admin.js';
-import { Fetch, OffsetForLeaderEpoch } from '../brokers/kafka/protocol/apis/data.js';
+import { Fetch, ListOffsets, OffsetForLeaderEpoch } from '../brokers/kafka/protocol/apis/data.js';
 import { Errors } from '../brokers/kafka/protocol/errors.js';
 import { sleep, systemEnvironment } from '../system/environment.js';
 import { VarveError } from '../errors/errors.js';
 import { ClusterReader, FORBIDDEN, groupedBy, type Partition } from '../kafka-client/cluster-reader.js';
 import { EARLIEST, KafkaCluster, LATEST, TOPIC_RESOURCE, wholeBatches } from '../kafka-client/kafka-cluster.js';
-import { checked, errorOf } from '../kafka-client/kafka-connection.js';
+import { checked, errorOf, type KafkaConnection } from '../kafka-client/kafka-connection.js';
 import type { AbortedRange } from '../record/aborted-records.js';
 import { encodeEmptyBatch, MAX_LAST_OFFSET_DELTA } from '../record/empty-batch.js';
 import { MAGIC, MAGIC_AT } from '../record/record-batch.js';
@@ -15,8 +15,12 @@ import { Stop } from './failures.js';
 const FETCH_BYTES = 8 * 2 ** 20;
 const TOPICS_PER_REQUEST = 200;
 const DEFAULT_CONFIG = 5;
-/** How often a fetch below the high watermark must be empty before that counts as a gap. */
+/** How often a fetch below the high watermark must be empty before that may count as a gap. */
 const GAP_CONFIRMATIONS = 3;
+/** Apache Kafka's and Confluent's switches for tiered storage. */
+const TIERING_CONFIGS = ['remote.storage.enable', 'confluent.tier.enable'];
+/** Asks ListOffsets for the record with the largest timestamp (KIP-734). */
+const MAX_TIMESTAMP = { timestamp: -3, minVersion: 7 };
 
 /** The leader is −1 while there is none. */
 export interface SourcePartition extends Partition {
@@ -54,6 +58,8 @@ export interface Fetched extends Bounds {
   readonly batches: Buffer[];
   /** Sorted by first offset. Only a read of committed records has any. */
   readonly aborted: readonly AbortedRange[];
+  /** Set if the source has returned nothing, and the one batch stands in for a gap at the end of its log. */
+  readonly isInferred?: boolean;
 }
 
 export interface FetchOptions {
@@ -195,11 +201,14 @@ export class Source extends KafkaCluster {
       const error = failureOf(position, part.errorCode, records);
       // Until a response has records, no size limit applies, so Kafka returns the next batch if there is one.
       const isConclusive = error === null && bytes === 0 && leader.isApacheKafka && response.throttleTimeMs === 0;
-      const batches = isConclusive
-        ? this.#trailingGap(key, position, isCommitted ? stable : end)
-        : wholeBatches(records);
+      const limit = isCommitted ? stable : end;
+      const isInferred =
+        isConclusive &&
+        this.#countEmptyFetch(key, position, limit) &&
+        !(await this.#mayHideRecords(leader, position, limit));
+      const batches = isInferred ? [gapBatch(position.offset, limit)] : wholeBatches(records);
       const aborted = (part.abortedTransactions ?? []).toSorted((a, b) => a.firstOffset - b.firstOffset);
-      answers.set(position, error ?? { batches, aborted, start: Math.max(0, logStartOffset), stable, end });
+      answers.set(position, error ?? { batches, aborted, isInferred, start: Math.max(0, logStartOffset), stable, end });
     }
     this.#nextFetchMs =
       Math.max(this.#nextFetchMs, systemEnvironment.monotonic() - 250) + (1000 * bytes) / this.bytesPerSecond;
@@ -217,7 +226,7 @@ export class Source extends KafkaCluster {
       )
         return answer;
     }
-    throw new VarveError('TIMEOUT', `the source returns no records at offset ${position.offset}`);
+    throw noRecordsAt(position.offset);
   }
 
   async #throttle(): Promise<void> {
@@ -228,19 +237,52 @@ export class Source extends KafkaCluster {
       );
   }
 
-  /** The cleaner of Kafka 3 can remove a log's last batches, so that no fetch reaches the end. An empty batch stands in for them. */
-  #trailingGap(key: string, { offset, isCompacted }: Position, end: number): Buffer[] {
-    if (!isCompacted || offset >= end) return [];
+  /**
+   * The cleaner of Kafka 3 can remove a log's last batches, so that no fetch reaches the end (KAFKA-17076).
+   * @returns whether this position has had enough empty fetches to suggest that
+   */
+  #countEmptyFetch(key: string, { offset, isCompacted }: Position, end: number): boolean {
+    if (!isCompacted || offset >= end) return false;
     const last = this.#emptyFetches.get(key);
     const seen = last?.offset === offset && last.end === end ? last : { offset, end, count: 0 };
     this.#emptyFetches.set(key, seen);
-    if (++seen.count < GAP_CONFIRMATIONS) return [];
+    if (++seen.count < GAP_CONFIRMATIONS) return false;
     this.#emptyFetches.delete(key);
-    return [encodeEmptyBatch(offset, Math.min(end - 1, offset + MAX_LAST_OFFSET_DELTA), -1)];
+    return true;
+  }
+
+  /**
+   * A fetch is also empty when a read from remote storage times out (KIP-1018). No request proves that a range has no records, but
+   * ListOffsets can find one there: the log's first record, or its newest. An error counts as a find.
+   */
+  async #mayHideRecords(leader: KafkaConnection, { partition, offset }: Position, end: number): Promise<boolean> {
+    const { topic: name, index: partitionIndex, leaderEpoch: currentLeaderEpoch } = partition;
+    const configs = (await this.configs([name])).get(name)!;
+    if (configs instanceof VarveError || TIERING_CONFIGS.some((each) => configs.get(each)?.value === 'true'))
+      return true;
+    const version = leader.versionOf(ListOffsets, 2, MAX_TIMESTAMP.minVersion);
+    for (const timestamp of version < MAX_TIMESTAMP.minVersion ? [0] : [0, MAX_TIMESTAMP.timestamp]) {
+      const topics = [{ name, partitions: [{ partitionIndex, currentLeaderEpoch, timestamp }] }];
+      const found = (await leader.request(ListOffsets, version, { replicaId: -1, topics })).topics[0]?.partitions[0];
+      if (found?.errorCode !== 0 || (offset <= found.offset && found.offset < end)) return true;
+    }
+    return false;
   }
 }
 
+function gapBatch(offset: number, end: number): Buffer {
+  return encodeEmptyBatch(offset, Math.min(end - 1, offset + MAX_LAST_OFFSET_DELTA), -1);
+}
+
 const unanswered = new VarveError('TIMEOUT', 'the source has not answered');
+
+export function noRecordsAt(offset: number): VarveError {
+  return new VarveError(
+    'TIMEOUT',
+    `the source returns no records at offset ${offset}, before its end. Check its quotas and its remote storage. ` +
+      'If compaction has removed the last records, write one more to that partition',
+  );
+}
 
 export function missingTopic(): Stop {
   return new Stop('the source has no such topic, or its user lacks Describe on it');

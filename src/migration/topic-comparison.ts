@@ -2,6 +2,7 @@
 import type { TopicSummary } from '../client/admin/topics.js';
 import { EARLIEST, listOffset } from '../client/list-offset.js';
 import { inParallel } from '../concurrency/in-parallel.js';
+import { lastOffsetAt } from '../record/record-batch.js';
 import { patiently, Stop } from './failures.js';
 import { type Counts, compareLogs } from './log-comparison.js';
 import { keepProofs, type Proof, proofAt, provenEnd, usableProofs } from './proof.js';
@@ -11,8 +12,16 @@ import { type Clusters, copyBounds, readCopy, targetTopic } from './target.js';
 const PARALLEL_COMPARISONS = 4;
 const READ = { partitionMaxBytes: 2 * 2 ** 20, isCommitted: true };
 
+/** Offsets at the end of a compacted partition for which the source returns nothing, and which count as empty. */
+export interface InferredGap {
+  readonly partition: number;
+  readonly start: number;
+  readonly end: number;
+}
+
 export interface Verdict extends Counts {
   readonly topic: string;
+  readonly inferredGaps: InferredGap[];
   /** Empty if both sides are equal. What could not be compared counts as a difference. */
   readonly differences: string[];
 }
@@ -50,7 +59,7 @@ export async function compareRecords(
   options: ComparisonOptions,
 ): Promise<Verdict> {
   const { isCompacted, usesProofs } = options;
-  const verdict: Verdict = { topic: copy.name, records: 0, compacted: 0, differences: [] };
+  const verdict: Verdict = { topic: copy.name, records: 0, compacted: 0, inferredGaps: [], differences: [] };
   const original = await patiently(() => clusters.source.topic(copy.name));
   const earlier = usableProofs(copy, original, isCompacted);
   if (usesProofs && earlier.length === 0)
@@ -67,6 +76,7 @@ export async function compareRecords(
         const { records, compacted, proof } = await comparison.run(earlier[index]);
         verdict.records += records;
         verdict.compacted += compacted;
+        verdict.inferredGaps.push(...comparison.inferredGaps);
         proofs[index] = proof;
       } catch (error) {
         if (!(error instanceof Stop)) throw error;
@@ -101,6 +111,7 @@ class PartitionComparison {
   #partition: SourcePartition;
   /** The later of the two log starts. */
   #start: number;
+  readonly inferredGaps: InferredGap[] = [];
 
   constructor(
     clusters: Clusters,
@@ -154,6 +165,10 @@ class PartitionComparison {
     const start = this.#start;
     const position = { partition: this.#partition, offset: Math.max(offset, start), isCompacted };
     const fetched = await this.#clusters.source.read(position, READ);
+    if (fetched.isInferred) {
+      const end = lastOffsetAt(fetched.batches[0]!, 0) + 1;
+      this.inferredGaps.push({ partition: this.#partition.index, start: position.offset, end });
+    }
     onCompared?.(
       this.#copy.name,
       fetched.batches.reduce((sum, { length }) => sum + length, 0),

@@ -53,7 +53,7 @@ export async function verifyTopic(clusters: Clusters, topic: string, scope: Scop
     ];
     return { ...found, differences: [...found.differences, ...others] };
   } catch (error) {
-    return { topic, records: 0, compacted: 0, differences: [expected(error).message] };
+    return { topic, records: 0, compacted: 0, inferredGaps: [], differences: [expected(error).message] };
   }
 }
 

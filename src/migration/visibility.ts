@@ -4,17 +4,17 @@ import { DescribeAcls } from '../brokers/kafka/protocol/apis/security.js';
 import { Errors } from '../brokers/kafka/protocol/errors.js';
 import type { KafkaCluster } from '../kafka-client/kafka-cluster.js';
 import { ALL_ACLS } from './access.js';
-import { forbiddenGroup, type SourceGroup } from './groups.js';
+import { type SourceGroup, unreadableGroups } from './groups.js';
 import { chosen, hasPrefixes, type Source, type SourceTopic } from './source.js';
 import type { Clusters } from './target.js';
 
 /** Why some groups' offsets may be unknown. Only a user with Describe on the cluster is told of every group. */
 export async function unseenGroups(source: Source, listed: readonly SourceGroup[]): Promise<string[]> {
-  const forbidden = listed.filter(({ isForbidden }) => isForbidden).map(forbiddenGroup);
-  if (await mayDescribeCluster(source)) return forbidden;
+  const unreadable = unreadableGroups(listed);
+  if (await mayDescribeCluster(source)) return unreadable;
   return [
     "groups may be hidden, and their offsets not copied: give the source's user Describe on the cluster",
-    ...forbidden,
+    ...unreadable,
   ];
 }
 

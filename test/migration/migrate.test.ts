@@ -3,7 +3,6 @@ import { join } from 'node:path';
 import { afterAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { Errors } from '../../src/brokers/kafka/protocol/errors.js';
 import { changeAccess, describeAccess } from '../../src/client/access.js';
-import { KafkaConnection } from '../../src/kafka-client/kafka-connection.js';
 import { openWriter, targetTopic } from '../../src/migration/target.js';
 import { FileStore } from '../../src/objects/file-store.js';
 import { withNewCrc } from '../../src/record/batch-header.js';
@@ -115,20 +114,19 @@ describe('copy', () => {
     expect((await fetchFrom(await to.connect(), name, 2 ** 34)).values).toEqual(['away']);
   });
 
-  test("passes an emptied transactional batch, and a gap that Kafka's cleaner has left at the end", async () => {
+  test('passes an emptied transactional batch whose marker is gone', async () => {
     const { name, partition } = await topicWith({ cleanup: 'compact' }, 'a=1');
     await partition.append(batch('b=2', inTransaction(5)));
     await partition.endTransaction(marker(5, 'abort'));
-    const isKafka = vi.spyOn(KafkaConnection.prototype, 'isApacheKafka', 'get').mockReturnValue(true);
-    onTestFinished(() => isKafka.mockRestore());
+    await partition.append(batch('c=3'));
     changeBatches((bytes, offset) => {
       const empty = emptied(bytes, 0);
       empty.writeInt16BE(TRANSACTIONAL_BIT, ATTRIBUTES_AT);
-      return [bytes, withNewCrc(empty)][offset] ?? [];
+      return [bytes, withNewCrc(empty), [], bytes][offset];
     });
     await copy(name);
     await migrate(0, 'switch', name);
-    expect(await partitionOf(to, name)).toMatchObject({ highWatermark: 3, lastStableOffset: 3 });
+    expect(await partitionOf(to, name)).toMatchObject({ highWatermark: 4, lastStableOffset: 4 });
   });
 
   test('continues after retention has overtaken it, and ends a transaction whose marker it has missed', async () => {
@@ -326,14 +324,6 @@ describe('copy', () => {
     );
     expect(plan).not.toContain('\x1b');
     expect(await copy(name, 1)).toContain('or copy fewer topics');
-  });
-
-  test('the plan says that a share group would skip its backlog, and how to prevent that', async () => {
-    const { name } = await topicWith({});
-    intercept((api, { groups }) => {
-      if (api === 'ListGroups') groups.push({ groupId: 'workers', groupType: 'share', groupState: 'Empty' });
-    });
-    expect(await migrate(0, 'plan', name)).toMatch(/share group "workers".*skip its backlog.*--reset-offsets/s);
   });
 });
 

@@ -67,7 +67,7 @@ export function copyLine({ topic, state, lag, problem }: TopicProgress): string 
 }
 
 export function verdictLines(
-  { topic, records, compacted, differences }: Verdict,
+  { topic, records, compacted, inferredGaps, differences }: Verdict,
   groups: readonly SourceGroup[],
 ): string[] {
   if (differences.length > 0) return [`${topic}: NOT equal`, ...firstOf(differences)];
@@ -75,6 +75,12 @@ export function verdictLines(
   return [
     `${topic}: equal, ${plural(records, 'record')}${compacted === 0 ? '' : `, and ${compacted} compacted away on one side`}`,
     `  also equal: its configs, and the committed offsets of ${plural(readers.length, 'group')}`,
+    ...firstOf(
+      inferredGaps.map(
+        ({ partition, start, end }) =>
+          `partition ${partition}: the source returns nothing from offset ${start} up to ${end}, which counts as compacted away`,
+      ),
+    ),
   ];
 }
 
