@@ -1,8 +1,16 @@
 /** The safeguards of a switch, and of retention after it. The table has the form of store-mutants.mjs. */
 const proof = (test) => ({ files: ['test/migration/proof.test.ts'], test });
 const switching = (test) => ({ files: ['test/migration/switch.test.ts'], test });
+const difficult = (test) => ({ files: ['test/kafka-client/difficult-kafka.test.ts'], test });
 
 export const migrationMutants = [
+  {
+    name: 'gap-hides-remote-records',
+    says: 'empty fetches count as a gap although ListOffsets finds a record there',
+    file: 'src/migration/source.ts',
+    changes: [['offset <= found.offset && found.offset < end', 'false']],
+    killer: difficult('lies there'),
+  },
   {
     name: 'proof-outlasts-truncation',
     says: 'a proof holds although the source has written its last batch again',
