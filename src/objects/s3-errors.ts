@@ -1,4 +1,5 @@
 /** What the errors of AWS's client mean: https://docs.aws.amazon.com/AmazonS3/latest/API/ErrorResponses.html. Pure. */
+import { isTransientStatus } from '../concurrency/outside-services.js';
 import { ObjectStoreError } from './object-store.js';
 
 const CAUSE_CHARS_MAX = 300;
@@ -47,7 +48,7 @@ export function kindOf(error: ClientError): FailureKind {
   if (error.$metadata?.clockSkewCorrected === true) return 'busy';
   if (CREDENTIALS_CODES.includes(error.name)) return 'credentials';
   if (status === undefined) return 'unreachable';
-  return status === 408 || status === 429 || (status >= 500 && status !== 501) ? 'busy' : 'refused';
+  return isTransientStatus(status) ? 'busy' : 'refused';
 }
 
 /** An error for a reply whose status says that all is well, in the form of the client's own errors. */
