@@ -69,7 +69,7 @@ export const CONCESSIONS = {
   },
   'no-compaction': {
     effect: 'omitted',
-    what: 'the program reused no space, or the trace of a longer load is unusable',
+    what: 'a compaction may come only after the longest load, or the trace of that load is unusable',
   },
   'endless-workload': { effect: 'omitted', what: 'a workload is killed after many promises' },
 

@@ -4,15 +4,17 @@
  */
 import { SERIAL_WRITES, SHORTEST_LOAD } from '../../harness/target/key-value.js';
 import { RunError } from '../outcome/outcome.js';
-import { writesUntilCompaction } from './compaction.js';
+import { hasCompacted, writesUntilLastPlace } from './compaction.js';
 import type { Evidence } from './kept-image.js';
 import type { StagesRun } from './stages-run.js';
 import type { StoreSubject } from './store-subject.js';
 import type { Recording, Script } from './subject.js';
 import { RunEnded } from './trials.js';
 
-/** The workload waits for a compaction for so many writes per crash state, and goes on for a few after it. */
-const COMPACTION = { writesPerState: 10, writesMax: 900, writesAfter: 15 };
+/** The workload looks for new places that write for so many writes per crash state, and goes on for a few after the last. */
+const SEARCH = { writesPerState: 10, writesMax: 900, writesAfter: 15 };
+/** A store that rewrites all its data at each write gets only as many more writes as would store this much in the short load. */
+const REWRITTEN_BYTES_MAX = 4 * 2 ** 20;
 const SERIALIZE = [
   'advice   one write at a time works. If the store promises no more than that, serialize its calls in the adapter:',
   '         let last = Promise.resolve(); const inTurn = (call) => (last = last.then(call, call));',
@@ -114,34 +116,45 @@ export async function recordKeys(run: StagesRun, store: StoreSubject, script: Sc
   throw store.mistake(`without any fault, at its second restart, ${again.symptom.message}`);
 }
 
-/** Makes the load long enough for a compaction. @returns whether the load has changed, so that `first` no longer stands for it */
+/**
+ * Makes the load long enough for the last new place that writes, such as a merge that follows several flushes.
+ * @returns whether the load has changed, so that `first` no longer stands for it
+ */
 export async function growLoad(run: StagesRun, store: StoreSubject, first: Recording): Promise<boolean> {
-  if (first.whyIncomplete !== undefined || writesUntilCompaction(first) !== undefined) return false;
+  if (first.whyIncomplete !== undefined) return false;
   const { writes, isConcurrent } = store.load;
-  const writesMax = Math.min(COMPACTION.writesMax, COMPACTION.writesPerState * store.plan.states);
-  let needed: number | string = `the store reused no space in ${writes} writes; configure it to compact early`;
-  if (writesMax > writes) {
-    store.load = { ...store.load, writes: writesMax };
-    needed = await seekCompaction(run, store);
+  const writesMax = longestLoad(first, store.plan.states);
+  store.load = { ...store.load, writes: Math.max(writes, writesMax) };
+  const longer = writesMax > writes ? await recordLonger(run, store) : first;
+  if (typeof longer === 'string')
+    run.giveWay('no-compaction', `a compaction or merge after ${writes} writes: ${longer}`);
+  else if (hasCompacted(longer)) {
+    const searched = `${store.load.writes} writes; raise --states, or configure it to compact early`;
+    run.giveWay('no-compaction', `a compaction or merge of a kind that the store did not make in ${searched}`);
+  } else {
+    const reason = `the store reused no space in ${store.load.writes} writes; configure it to compact early`;
+    run.giveWay('no-compaction', `a compaction under load: ${reason}`);
   }
-  if (typeof needed === 'string') run.giveWay('no-compaction', `a compaction under load: ${needed}`);
-  const total = typeof needed === 'string' ? writes : Math.max(needed, SHORTEST_LOAD.writes) + COMPACTION.writesAfter;
+  const needed = typeof longer === 'string' || longer === first ? 0 : writesUntilLastPlace(longer);
+  const total = Math.max(writes, needed + SEARCH.writesAfter);
   store.load = { ...store.load, writes: total };
   return total !== writes || store.load.isConcurrent !== isConcurrent;
 }
 
-/** @returns after how many writes the store compacted, or why that is unknown */
-async function seekCompaction(run: StagesRun, store: StoreSubject): Promise<number | string> {
+function longestLoad(first: Recording, states: number): number {
+  const writesMax = Math.min(SEARCH.writesMax, SEARCH.writesPerState * states);
+  if (!hasCompacted(first)) return writesMax;
+  const bytes = first.disks[0]!.changes.reduce((sum, { data }) => sum + (data?.do === 'write' ? data.length : 0), 0);
+  return Math.min(writesMax, Math.floor(SHORTEST_LOAD.writes * (1 + REWRITTEN_BYTES_MAX / bytes)));
+}
+
+/** @returns the recording of the store's load, or why there is none */
+async function recordLonger(run: StagesRun, store: StoreSubject): Promise<Recording | string> {
   try {
     const { recording, problem } = await recordJudged(run, store, { records: 0 });
     if (problem?.cause === 'refusal') run.giveWay('short-load', `in a longer load, ${problem.symptom.message}`);
     else if (problem) await reportProblem(run, 'no-fault', problem);
-    if (problem) return 'a longer load fails';
-    return (
-      recording.whyIncomplete ??
-      writesUntilCompaction(recording) ??
-      `the store reused no space in ${store.load.writes} writes; configure it to compact early`
-    );
+    return problem ? 'a longer load fails' : (recording.whyIncomplete ?? recording);
   } catch (error) {
     // The trace is too large.
     if (error instanceof RunError && error.kind === 'tool') return error.message;

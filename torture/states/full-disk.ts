@@ -1,13 +1,13 @@
 /** The stage `fail-write`: writes that fail, or store only a part of their bytes, as on a full disk. */
-import { isShortWrite, limitFor } from '../trace/short-write.js';
-import { pathOf, type SystemCall } from '../trace/system-calls.js';
+import { isShortWrite, limitFor } from '../trace/size-limit.js';
+import type { SystemCall } from '../trace/system-calls.js';
 import { type Change, overlaps, type TracedDisk } from '../trace/traced-disk.js';
 import { seenFrom } from './choice.js';
 import { FAILING_LOAD, FAILURE_STEP, firstHits, injectSyncs } from './injections.js';
 import { graceOf } from './ledger.js';
+import { LimitedWrites, positionOf } from './limited-writes.js';
 import {
-  callsLike,
-  hasStarted,
+  RUNS_SHARE,
   restartAfter,
   SITE_LOAD,
   type SiteError,
@@ -15,9 +15,9 @@ import {
   strikeEachSite,
   type Traced,
 } from './site-errors.js';
-import { shapeOf, siteOf } from './sites.js';
+import { siteOf } from './sites.js';
 import type { StagesRun } from './stages-run.js';
-import type { Recording, Scene } from './subject.js';
+import { isMapped, type Recording, type Scene } from './subject.js';
 import { type Busiest, busiestCall } from './syncs.js';
 import { sceneOf } from './trials.js';
 
@@ -27,18 +27,18 @@ const FAILING_WRITES = {
   all: { which: 'every', step: '+1' },
 };
 const PATHS_MAX = 1000;
+/** The writes that are held for a short write: that one, the write of its rest, and the next. */
+const HELD = { writes: 3, holdMs: 250 };
 
-/** An error of one write: it fails, or stores only the bytes that fit. */
+/** An error of one write to a file of a known name: it fails, or stores only the bytes that fit. Only that file is traced. */
 function writeError(run: StagesRun, first: Recording, effect: 'failed' | 'shortened', idleMs: number): SiteError {
   const isShort = effect === 'shortened';
   const fault = `fail-write: one write ${isShort ? 'stores only a part' : 'fails with ENOSPC'}`;
-  // The limit that shortens a write holds for all files, and must not reach the one that takes a store's promises.
-  const promisesBytes = first.isStore ? Buffer.byteLength([...first.ledger.entries.keys()].join()) : 0;
-  const sparesPromises = ({ sizeBefore }: Change): boolean => promisesBytes < limitFor(sizeBefore!);
-  const canBeShort = (write: Change): boolean =>
-    sparesPromises(write) &&
-    overlaps(write, [limitFor(write.sizeBefore!), Infinity]) &&
-    overlaps(write, [0, limitFor(write.sizeBefore!)]);
+  const canBeShort = (write: Change): boolean => {
+    // The nodes of a broker write at other positions in each run, so only their appends can be aimed at.
+    const limit = limitFor((first.isStore ? positionOf(write) : undefined) ?? write.sizeBefore!);
+    return overlaps(write, [limit, Infinity]) && overlaps(write, [0, limit]);
+  };
   const counted = ({ writes }: TracedDisk, { call, path }: Traced): SystemCall[] =>
     writes.filter((one) => one.path === path && one.call.name === call.name).map(({ call }) => call);
   return {
@@ -50,7 +50,10 @@ function writeError(run: StagesRun, first: Recording, effect: 'failed' | 'shorte
     },
     async strike(operation, nth) {
       const { name } = operation.call;
-      const injection = { calls: [name], paths: [operation.path], error: 'ENOSPC', isShort, when: `${nth}` } as const;
+      const position = first.isStore ? positionOf(operation as Change) : undefined;
+      const limit = { call: name, nth, position, isShort, holdMs: HELD.holdMs };
+      const how = isShort ? { limit, when: `${nth}..${nth + HELD.writes - 1}` } : { when: `${nth}` };
+      const injection = { calls: [name], paths: [operation.path], error: 'ENOSPC', ...how } as const;
       const recording = await run.inject(fault, { ...SITE_LOAD, injection, idleMs });
       if (recording.readyMs === Infinity || recording.whyIncomplete !== undefined) return;
       // The trace of one file shows no sites, so a hit is known by its number among the writes to that file.
@@ -61,48 +64,20 @@ function writeError(run: StagesRun, first: Recording, effect: 'failed' | 'shorte
         const same = counted(disk, operation)[index];
         const write = same && disk.changes.find(({ call }) => call === same);
         // Another thread may have reached the count first, with a write that must not have this error.
-        const isStray = first.isStore && write && (write.atMs < first.readyMs || (isShort && !sparesPromises(write)));
+        const isStray = first.isStore && write && write.atMs < first.readyMs;
         return isStray ? [] : [write];
       });
       if (hits.length === 0) return;
       const writes = hits.filter((write) => write !== undefined);
       for (const write of writes) run.trials.sites.strike(effect, siteOf(write.disk, write));
       run.count(`${effect} writes`, hits.length);
+      if (first.isStore) run.giveWay('unreached', 'a kill at the first promise after some of the failed writes');
       await run.trials.run({
         ...restartAfter(recording, fault),
         error: writes[0] && { recording: first, write: writes[0] },
       });
     },
   };
-}
-
-/**
- * Fails the writes of a store whose files get new names in each run. strace then counts the writes to pipes and logs as well, so a run
- * is discarded unless it failed only the intended one. @returns whether any did
- */
-async function failUnnamedWrites(run: StagesRun, first: Recording, error: SiteError, idleMs: number): Promise<boolean> {
-  const [disk] = first.disks;
-  if (!first.isStore || disk!.mapped.size > 0) return false;
-  const fault = 'fail-write: one write fails with ENOSPC';
-  let hasHit = false;
-  await strikeEachSite(run, first, {
-    ...error,
-    counted: callsLike,
-    async strike(operation, nth) {
-      const injection = { calls: [operation.call.name], error: 'ENOSPC', when: `${nth}` } as const;
-      const recording = await run.inject(fault, { ...SITE_LOAD, injection, idleMs });
-      const hits = callsLike(recording.disks[0]!, operation).filter(({ resultText }) => /INJECTED/.test(resultText));
-      const isIntended = (call: SystemCall): boolean =>
-        shapeOf(pathOf(call.args[0])) === shapeOf(pathOf(operation.call.args[0]));
-      if (hits.length !== 1 || !isIntended(hits[0]!) || !hasStarted(recording, hits[0]!) || recording.whyIncomplete)
-        return;
-      hasHit = true;
-      run.trials.sites.strike('failed', siteOf(disk!, operation));
-      run.count('failed writes', 1);
-      await run.trials.run(restartAfter(recording, fault));
-    },
-  });
-  return hasHit;
 }
 
 /** A setting that acknowledges before the write can keep its promise only with space and time for another attempt. */
@@ -117,6 +92,11 @@ export async function failEachWrite(run: StagesRun, first: Recording, runsMax?: 
     ? [writeError(run, first, 'failed', idleMs)]
     : [writeError(run, first, 'failed', 0), writeError(run, first, 'shortened', 0)];
   for (const error of errors) {
+    // An image of a mapped file can lack what a kill keeps.
+    if (first.isStore && !isMapped(first)) {
+      const runs = runsMax ?? run.subject.plan.states * RUNS_SHARE.store;
+      await new LimitedWrites(run, first, isBuffered ? idleMs : 0, runs).strikeEachSite(error);
+    }
     // A broker with a weak setting must not start anew (`writeAttempts`), and on other data its calls have other numbers.
     if (first.isStore || idleMs === 0) await strikeEachSite(run, first, error, runsMax);
     else sitesFor(run, first, error);
@@ -150,7 +130,8 @@ export async function failWrites(run: StagesRun, first: Recording): Promise<void
       recording = undefined;
     }
     if (recording === undefined) {
-      if (await failUnnamedWrites(run, first, writeError(run, first, 'failed', idleMs), idleMs)) return;
+      if (isStore && run.happened['failed writes'] !== undefined)
+        return run.giveWay('unreached', "a series of failed writes: the files' names or threads differ in each run");
       // Some file systems report a full disk only at the sync.
       const reason = "no write was hit, since the files' names or threads differ in each run";
       if (idleMs > 0) return run.giveWay('no-images', reason);

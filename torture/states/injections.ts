@@ -69,7 +69,8 @@ export async function injectSyncs(
     if (recording.error) cause = `: ${recording.error.message}`;
     if (!(await checkSyncHits(run, stage, recording, fault))) continue;
     // Writes that pile up behind a slow sync take paths that no other recording reaches.
-    if (isHold && recording.error === undefined) await run.checkLeft(recording, fault);
+    // A store's handling of an error may have deleted something.
+    if (isHold ? recording.error === undefined : recording.isStore) await run.checkLeft(recording, fault);
     return;
   }
   run.giveWay('missed-call', `no ${busiest.name} was hit under load${cause}`);

@@ -15,7 +15,7 @@ const FAULTS: Readonly<Record<Effect, { what: string; stage: TargetStage; whyNon
   shortened: {
     what: 'a write that stores only a part',
     stage: 'fail-write',
-    whyNone: 'no append of the load crossed a page, or the setting acknowledges before the write',
+    whyNone: 'no write of the load crossed a page, or the setting acknowledges before the write',
   },
 };
 

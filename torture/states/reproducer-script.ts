@@ -137,7 +137,7 @@ def read_rounds():
 
 def send_writes(disk):
     rounds, sent, acknowledged, failed = read_rounds(), [], set(), set()
-    short = S.get('shortWrite')
+    limit = S.get('sizeLimit')
     try: store = Store(disk, S['wrapper'])
     except Ended as failure: raise RuntimeError('before any write, %s' % failure)
     def limit_files(size): resource.prlimit(store.process.pid, resource.RLIMIT_FSIZE, (size, resource.RLIM_INFINITY))
@@ -147,10 +147,8 @@ def send_writes(disk):
             if writes[0]['id'] == S.get('reopenBefore') and not failed and not S['hasError']:
                 store.close()
                 store = Store(disk, S['wrapper'])
-            is_short = short and any(write['id'] == short['write'] for write in writes)
-            if is_short:
-                path = os.path.join(disk.data, short['path'])
-                limit_files((os.path.getsize(path) // 4096 + 1 if os.path.exists(path) else 1) * 4096)
+            is_limited = limit and any(write['id'] == limit['write'] for write in writes)
+            if is_limited: limit_files(limit['bytes'])
             sent.append(writes)
             for together in [writes] if S['isConcurrent'] else [[write] for write in writes]:
                 store.send(*together[:2])
@@ -160,7 +158,7 @@ def send_writes(disk):
                 for _ in together:
                     reply = store.reply('a write does not finish', 5 if S['hasError'] else S['patienceSeconds'])
                     (acknowledged if reply.get('error') is None else failed).add(reply['id'])
-            if is_short: limit_files(resource.RLIM_INFINITY)
+            if is_limited: limit_files(resource.RLIM_INFINITY)
             if len(failed) >= 4: break
     except (Ended, ProcessLookupError):
         # A store may stop at an error of its disk.

@@ -13,6 +13,7 @@ import { KEYS, REOPEN_AFTER, requestOf, roundsOf } from '../../harness/target/ke
 import { shellWord } from '../../src/input/terminal-text.js';
 import { quoted } from '../outcome/outcome.js';
 import { writeImage } from '../trace/data-directory.js';
+import { limitFor } from '../trace/size-limit.js';
 import { DENIAL, expressionOf } from '../trace/strace.js';
 import { type Evidence, FIRST_CRASH } from './kept-image.js';
 import { type Debt, graceOf, lineOf } from './ledger.js';
@@ -53,17 +54,18 @@ function historyOf({ sent, owed }: Debt, isKeyValue: boolean): object {
   };
 }
 
-/** How the script repeats the fault of a load: by strace, or for a short write by a limit on the size of files. */
+/** How the script repeats the fault of a load: by strace, or by a limit on the size of files. */
 function faultOf({ recording, error, isKill }: Trial): object {
   const { injection } = recording.script;
-  const hasError = hasFailedCall(recording) || injection?.isShort === true;
-  if (injection?.isShort && error) {
+  const hasError = hasFailedCall(recording) || injection?.limit !== undefined;
+  if (injection?.limit && error) {
     // The seed is the first promise, so this count is the number of the write that was running.
     const write = error.recording.ledger.acknowledged.filter(([, one]) => one.acknowledgedMs < error.write.atMs).length;
-    return { hasError, wrapper: [], shortWrite: { write, path: error.write.path } };
+    const { isShort, position = error.write.sizeBefore! } = injection.limit;
+    return { hasError, wrapper: [], sizeLimit: { write, bytes: isShort ? limitFor(position) : position } };
   }
   // Holds before a power cut would only give the kernel time to write.
-  if (injection === undefined || injection.isShort || !(hasError || isKill)) return { hasError, wrapper: [] };
+  if (injection === undefined || injection.limit || !(hasError || isKill)) return { hasError, wrapper: [] };
   const wrapper = [
     ...['strace', '-f', '-qq', '-o', '/dev/null', '-e', DENIAL, '-e', expressionOf(injection)],
     ...(injection.when === undefined ? [] : ['-E', 'UV_THREADPOOL_SIZE=1']),

@@ -14,7 +14,7 @@ import type { Recording } from './subject.js';
 import type { Trial } from './trials.js';
 
 /** The most runs for one kind of error, as a share of `--states`. A broker takes several times as long for each. */
-const RUNS_SHARE = { store: 1 / 3, broker: 1 / 15 };
+export const RUNS_SHARE = { store: 1 / 3, broker: 1 / 15 };
 /** What an error has damaged often shows only once the program has carried on. */
 const PROMISES_AFTER = 3;
 /** A broker's load ends soon after an error at one site, or once it has clearly missed the site. */
@@ -34,15 +34,33 @@ export interface SiteError {
 
 export const callsLike: SiteError['counted'] = ({ calls }, { call }) => calls.filter(({ name }) => name === call.name);
 
-export const hasStarted = ({ readyMs, ledger }: Recording, { endMs }: SystemCall): boolean =>
-  endMs > readyMs && ledger.acknowledged.length > 1;
+export const hasStarted = ({ readyMs, ledger, isPrepared = false }: Recording, { endMs }: SystemCall): boolean =>
+  endMs > readyMs && (isPrepared || ledger.acknowledged.length > 1);
 
 export function restartAfter(recording: Recording, fault: string): Trial {
   return { fault: `${fault}, then a restart`, recording, state: { cutMs: recording.endMs, losses: [] }, isKill: true };
 }
 
+/** Kills a store at its first promise after each of these errors, before a later save can hide the damage, and at its end. */
+export function restartsAfterErrors(recording: Recording, fault: string, errors: readonly SystemCall[]): Trial[] {
+  const times = recording.ledger.acknowledged.map(([, { acknowledgedMs }]) => acknowledgedMs);
+  const cuts = new Set(errors.flatMap(({ endMs }) => times.find((ms) => ms > endMs) ?? []));
+  const atEnd = restartAfter(recording, fault);
+  const atPromise = (cutMs: number): Trial => ({
+    ...atEnd,
+    fault: `${fault}, then a kill at the next promise`,
+    state: { cutMs, losses: [] },
+  });
+  const lastChangeMs = recording.disks[0]!.changes.at(-1)?.atMs ?? 0;
+  return [...[...cuts].filter((ms) => ms < lastChangeMs).map(atPromise), atEnd];
+}
+
 /** Notes the sites that can have the error. @returns them, the rarest first */
-export function sitesFor({ trials }: StagesRun, { disks, readyMs }: Recording, error: SiteError) {
+export function sitesFor(
+  { trials }: StagesRun,
+  { disks, readyMs }: Recording,
+  error: Pick<SiteError, 'effect' | 'candidates'>,
+) {
   const members = disks.flatMap((disk) =>
     error
       .candidates(disk)

@@ -3,7 +3,7 @@ import type { Random } from '../images/random.js';
 import type { Concessions, Yielding } from '../outcome/concessions.js';
 import { SYNC_CALLS } from '../trace/strace.js';
 import { graceOf, SLACK_MS } from './ledger.js';
-import { restartAfter } from './site-errors.js';
+import { restartsAfterErrors } from './site-errors.js';
 import { hasFailedCall, isMapped, type Recording, recordInOrder, type Script, type Subject } from './subject.js';
 import type { Trials } from './trials.js';
 
@@ -68,11 +68,14 @@ export class StagesRun {
     return recording;
   }
 
-  /** Restarts the program on what a recording has left. @returns whether that was possible @throws RunEnded */
+  /** Restarts the program on what a recording has left, and a store also after each failed sync. @returns whether that was possible @throws RunEnded */
   async checkLeft(recording: Recording, fault: string): Promise<boolean> {
     // An image of a mapped file can lack what a kill keeps, and a store that was never created need not open.
     if (recording.whyIncomplete !== undefined || isMapped(recording)) return false;
-    if (recording.ledger.acknowledged.length > 0) await this.trials.run(restartAfter(recording, fault));
+    if (recording.ledger.acknowledged.length === 0 && !recording.isPrepared) return true;
+    const syncs = recording.isStore ? recording.disks[0]!.syncs.map(({ call }) => call) : [];
+    const errors = syncs.filter(({ resultText }) => /INJECTED/.test(resultText));
+    for (const trial of restartsAfterErrors(recording, fault, errors)) await this.trials.run(trial);
     return true;
   }
 

@@ -1,16 +1,7 @@
 /** A store under test: its workload runs under strace, and its check on an image. The ledger has an entry for each promise. */
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
-import {
-  closeSync,
-  existsSync,
-  mkdirSync,
-  openSync,
-  readFileSync,
-  realpathSync,
-  statSync,
-  writeFileSync,
-} from 'node:fs';
+import { closeSync, existsSync, mkdirSync, openSync, readFileSync, realpathSync, writeFileSync } from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
 import { type HostNote, NOTE_PREFIX } from '../../harness/target/host-notes.js';
 import { type KeyValueLoad, SHORTEST_LOAD } from '../../harness/target/key-value.js';
@@ -33,6 +24,7 @@ import type { Operation } from '../trace/traced-disk.js';
 import { Tracer } from '../trace/tracer.js';
 import { unreached, writingFunctionsOf } from '../trace/writing-functions.js';
 import { type Debt, graceOf, Ledger, lineOf, NO_DEBT } from './ledger.js';
+import { PromisePipe } from './promise-pipe.js';
 import { shapeOf } from './sites.js';
 import { REFUSAL_MS, type Recording, type Scene, type Script, type Subject, type SubjectPlan } from './subject.js';
 import type { Symptom } from './verdict.js';
@@ -66,8 +58,7 @@ export class StoreSubject implements Subject {
   readonly #mark = newMark();
   readonly #root: string;
   readonly #cwd: string;
-  /** The file that gets the promises. */
-  readonly #said: string;
+  readonly #said: PromisePipe;
   /** The digests of the scenes on which the check has passed. */
   readonly #passed = new Set<string>();
 
@@ -78,7 +69,8 @@ export class StoreSubject implements Subject {
     this.#cleanup = cleanup;
     this.#root = join(this.folder, 'data');
     this.#cwd = realpathSync(dirname(resolve(plan.file)));
-    this.#said = join(this.folder, 'said');
+    this.#said = new PromisePipe(join(this.folder, 'said'));
+    cleanup.atEnd(() => this.#said.close());
     mkdirSync(this.#root, 0o700);
     cleanup.atEnd(() => signalFamily('SIGKILL', this.#mark));
   }
@@ -95,7 +87,7 @@ export class StoreSubject implements Subject {
   /** Traces the workload, or on a given scene the check, which is the store's recovery. */
   async record(script: Script): Promise<Recording> {
     const { scene = { images: [this.prepared], debt: NO_DEBT }, killAfter } = script;
-    const slowed = { calls: ['write', 'writev'], holdMs: PROMISE_HOLD_MS, paths: [this.#said] };
+    const slowed = { calls: ['write', 'writev'], holdMs: PROMISE_HOLD_MS, paths: [this.#said.path] };
     const injection = killAfter === undefined ? script.injection : slowed;
     const place = { node: 1, file: join(this.folder, 'trace'), root: this.#root, cwd: this.#cwd };
     const paths = injection?.paths?.map((path) => resolve(this.#root, path));
@@ -114,7 +106,8 @@ export class StoreSubject implements Subject {
     this.#enter(ledger, disk.calls, beganMs, exitMs);
     // Without `prepare`, the workload creates the store before its first promise. The key-value workload's first line is only its seed.
     const first = ledger.acknowledged[this.plan.store!.workload === undefined ? 1 : 0];
-    const createdMs = this.prepared.size > 0 ? undefined : first?.[1].acknowledgedMs;
+    const isPrepared = this.plan.store!.prepare !== undefined;
+    const createdMs = isPrepared ? undefined : first?.[1].acknowledgedMs;
     // Nothing syncs after a clean exit, so there is no need to wait until the last promise takes effect.
     const isClean = symptom === undefined && ledger.entries.size < (killAfter ?? PROMISES_MAX);
     return {
@@ -129,6 +122,7 @@ export class StoreSubject implements Subject {
       whyIncomplete: disk.whyIncomplete,
       hits: tracer.hits,
       isStore: true,
+      isPrepared,
     };
   }
 
@@ -247,10 +241,10 @@ ${`${quote(reboot)} "$@"`.trim()} ${quote(words)} <"$image/input" 3>/dev/null 4>
   /** Dates each promise by the call that wrote the end of its line. */
   #enter(ledger: Ledger, calls: readonly SystemCall[], beganMs: number, exitMs: number): void {
     const writes = calls.filter(
-      ({ name, args, result }) => /^write/.test(name) && result > 0 && pathOf(args[0]) === this.#said,
+      ({ name, args, result }) => /^write/.test(name) && result > 0 && pathOf(args[0]) === this.#said.path,
     );
     let [unwritten, atMs] = [0, beganMs];
-    for (const line of this.#lines()) {
+    for (const line of this.#said.lines) {
       const entry = ledger.add(`${ledger.entries.size} ${line}`, atMs);
       for (unwritten += Buffer.byteLength(line) + 1; unwritten > 0; ) {
         const { result = Infinity, beginMs = exitMs } = writes.shift() ?? {};
@@ -260,22 +254,18 @@ ${`${quote(reboot)} "$@"`.trim()} ${quote(words)} <"$image/input" 3>/dev/null 4>
     }
   }
 
-  #lines(): string[] {
-    return readFileSync(this.#said, 'utf8').split('\n').slice(0, -1);
-  }
-
   /** Runs a role to its end. @returns what went wrong, if anything */
   async #run(role: StoreRole, job: Job): Promise<Symptom | undefined> {
     const { scene, tracer, hasErrors, idleMs = 0, killAfter = PROMISES_MAX } = job;
     if (scene?.images[0]) writeImage(this.#root, scene.images[0]);
     const child = this.#spawn(role, job);
     tracer?.follow(() => child.pid);
-    let [size, sinceMs] = [0, performance.now()];
+    let sinceMs = performance.now();
     let end: 'enough' | 'hangs' | undefined;
     const timer = setInterval(() => {
-      if (statSync(this.#said).size > size) {
-        [size, sinceMs] = [statSync(this.#said).size, performance.now()];
-        if (role === 'workload' && this.#lines().length >= killAfter) end ??= 'enough';
+      if (this.#said.read()) {
+        sinceMs = performance.now();
+        if (role === 'workload' && this.#said.lines.length >= killAfter) end ??= 'enough';
       }
       const limitMs = idleMs + (hasErrors && tracer!.hits > 0 ? REFUSAL_MS : this.plan.patienceMs);
       if (performance.now() - sinceMs > limitMs || tracer?.isTooLarge) end ??= 'hangs';
@@ -286,6 +276,7 @@ ${`${quote(reboot)} "$@"`.trim()} ${quote(words)} <"$image/input" 3>/dev/null 4>
       tracer?.stop();
     });
     while (signalFamily('SIGKILL', this.#mark).length > 0) await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+    while (this.#said.read());
     // A function of the module may end its own process. A key-value store that does so has cut the workload or the check short.
     const hasFinished = code === 0 && (this.plan.store![role] !== undefined || this.#hasNoted('finished'));
     // strace exits with an error of its own if a process ends while one of its calls is held.
@@ -361,7 +352,8 @@ ${`${quote(reboot)} "$@"`.trim()} ${quote(words)} <"$image/input" 3>/dev/null 4>
     writeFileSync(join(this.folder, 'input'), command.input);
     const input = openSync(join(this.folder, 'input'), 'r');
     const log = openSync(join(this.folder, 'log'), 'w');
-    const said = openSync(this.#said, 'w');
+    this.#said.clear();
+    const said = openSync(this.#said.path, 'w');
     const complaint = openSync(join(this.folder, 'complaint'), 'w');
     const steps = openSync(join(this.folder, 'steps'), 'w');
     const words = [

@@ -85,6 +85,8 @@ export interface Recording {
   /** How many calls were held or failed. */
   readonly hits: number;
   readonly isStore?: boolean;
+  /** Whether a store existed before the recording, so that a failure before its first promise counts. */
+  readonly isPrepared?: boolean;
   /** What the schedule of a failover has done. */
   readonly played?: Played;
   /** A message for each node that was killed because it did not stop. */

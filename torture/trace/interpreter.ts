@@ -4,7 +4,7 @@
  * It need not know every way to change a file: `compare` holds its result against the real directory, and any difference marks the trace as
  * incomplete.
  */
-import { statSync } from 'node:fs';
+import { lstatSync, readlinkSync, statSync } from 'node:fs';
 import { basename, dirname, isAbsolute, join } from 'node:path';
 import { PAGE_BYTES } from '../images/disk-model.js';
 import { withBreaks } from './breaks.js';
@@ -13,6 +13,7 @@ import { FileContent } from './file-content.js';
 import { MappedFiles, type Reading } from './mapped-files.js';
 import { type OpenFile, Processes } from './processes.js';
 import { BOOT_ID } from './reboot.js';
+import { destinationOf } from './size-limit.js';
 import { DENIED_CALLS, SYNC_CALLS } from './strace.js';
 import { bytesOf, numberOf, pathOf, type SystemCall, TICK_MS } from './system-calls.js';
 import type { Operation, TracedDisk } from './traced-disk.js';
@@ -20,6 +21,7 @@ import type { Operation, TracedDisk } from './traced-disk.js';
 /** Calls that count from their start: before they return, other threads can see their effect, or close their descriptor. */
 const EARLY = /^(clone3?|v?fork|close|exit)$|sync/;
 const WRITES = /^(p?write|copy_file_range|sendfile)/;
+const NO_SPACE = /ENOSPC|EFBIG/;
 const NAMES = /^(mkdir|rmdir|unlink|rename|link|symlink)/;
 /** As in Linux, a path may lead through this many symbolic links. */
 const LINKS_MAX = 40;
@@ -43,6 +45,14 @@ const operationOf = (call: SystemCall, path: string, text: string): Operation =>
   atMs: call.endMs,
 });
 
+const flagsOf = ({ name, args }: SystemCall): string => (name === 'pwritev2' ? args.at(-1)! : '');
+
+/** The position that a write names; negative or NaN if it uses that of its descriptor. */
+function offsetOf({ name, args }: SystemCall): number {
+  const offsetAt = { pwrite64: -1, pwritev: -1, pwritev2: -2, copy_file_range: 3 }[name];
+  return offsetAt === undefined ? -1 : numberOf(args.at(offsetAt));
+}
+
 const isWithin = (path: string, directory: string): boolean => `${path}/`.startsWith(`${directory}/`);
 
 const modeOf = ({ args }: SystemCall): number =>
@@ -61,8 +71,17 @@ export class Interpreter {
   /** The paths that were created exclusively and for their owner alone, as mkstemp and its like do it. */
   readonly #exclusive = new Set<string>();
 
-  /** @param root the real path of the data directory */
-  constructor(disk: TracedDisk, root: string, cwd: string) {
+  /** The files outside the data directory that are followed, once they have been created. */
+  readonly #followed = new Map<string, Inode | undefined>();
+  /** The paths outside the data directory from which a file came in that was not followed. */
+  readonly movedIn = new Set<string>();
+
+  /**
+   * @param root the real path of the data directory
+   * @param followed the `movedIn` of an earlier pass over the same calls
+   */
+  constructor(disk: TracedDisk, root: string, cwd: string, followed: Iterable<string> = []) {
+    for (const path of followed) this.#followed.set(path, undefined);
     this.#disk = disk;
     this.#root = root;
     this.#processes = new Processes(cwd);
@@ -86,6 +105,7 @@ export class Interpreter {
       else if (DENIED_CALLS.includes(name)) this.#disk.wasDenied = true;
       else if (SYNC_CALLS.includes(name)) this.#sync(call);
       else if (result >= 0) this.#apply(call);
+      else if (NO_SPACE.test(call.resultText) && (WRITES.test(name) || name === 'fallocate')) this.#refuse(call);
       else if (Number.isNaN(result)) {
         const paths = [
           ...args.map((arg) => this.#inside(pathOf(arg))),
@@ -151,8 +171,14 @@ export class Interpreter {
     const full = pathOf(call.resultText);
     const path = this.#inside(full);
     if (full === BOOT_ID) this.#disk.readsBootId = true;
-    let inode = path === undefined ? undefined : this.#disk.find(path);
-    if (path === undefined) {
+    let inode = path === undefined ? this.#followed.get(full) : this.#disk.find(path);
+    if (this.#followed.has(full)) {
+      if (inode === undefined && flags.includes('O_CREAT')) {
+        inode = this.#newInode(call, 'file');
+        this.#followed.set(full, inode);
+        if (flags.includes('O_EXCL')) this.#disk.temporaries.add(full);
+      } else if (inode && flags.includes('O_TRUNC')) this.#truncate(call, full, inode, 0);
+    } else if (path === undefined) {
       if (/O_WRONLY|O_RDWR/.test(flags) && !isVolatile(full)) this.#writtenOutside.add(full);
     } else if (flags.includes('O_TMPFILE')) inode = this.#newInode(call, 'file');
     else if (inode === undefined && flags.includes('O_CREAT')) {
@@ -169,24 +195,21 @@ export class Interpreter {
   #write(call: SystemCall): void {
     const { name, args, result: length } = call;
     const disk = this.#disk;
-    const descriptor = args[name === 'copy_file_range' ? 2 : 0];
-    const flags = name === 'pwritev2' ? args.at(-1)! : '';
+    const descriptor = destinationOf(call);
     const file = this.#processes.fileOf(call, descriptor);
     const copied = name.includes('write') ? undefined : this.#copied(call);
     const [path, inode] = this.#inode(call, descriptor);
-    const isSynchronous = file?.isSynchronous || /RWF_D?SYNC/.test(flags);
+    const isSynchronous = file?.isSynchronous || /RWF_D?SYNC/.test(flagsOf(call));
     if (isSynchronous) this.#noteSync(call, pathOf(descriptor), inode);
     if (file === undefined || path === undefined || inode?.kind !== 'file') return;
     // strace counts an empty write too, on its way to the one that gets an error.
     disk.writes.push({ call, path });
     if (length === 0) return;
-    const offsetAt = { pwrite64: -1, pwritev: -1, pwritev2: -2, copy_file_range: 3 }[name];
-    const offset = offsetAt === undefined ? -1 : numberOf(args.at(offsetAt));
-    // On Linux, O_APPEND overrides the offset of pwrite.
-    const isAppending = file.isAppending || flags.includes('RWF_APPEND');
-    const position = isAppending ? disk.sizeOf(inode) : offset >= 0 ? offset : file.position;
-    if (!(offset >= 0)) file.position = position + length;
-    const bytes = (copied?.() ?? bytesOf(args)).subarray(0, length);
+    const position = this.#positionOf(call, file, inode);
+    if (!(offsetOf(call) >= 0)) file.position = position + length;
+    const offered = copied?.() ?? bytesOf(args);
+    if (offered.length > length) disk.refused.push({ call, inode, position, bytes: offered });
+    const bytes = offered.subarray(0, length);
     const operation = operationOf(call, path, `write of ${length} bytes at ${position} to ${path}`);
     const data = { do: 'write', position, length, bytes } as const;
     if (bytes.length < length) disk.whyIncomplete ??= `the trace lacks the data of the ${operation.text}`;
@@ -202,14 +225,29 @@ export class Interpreter {
     }
   }
 
-  /** Advances the source of a copy between descriptors. @returns a function that builds the copied bytes */
+  #positionOf(call: SystemCall, file: OpenFile, inode: Inode): number {
+    // On Linux, O_APPEND overrides the offset of pwrite.
+    if (file.isAppending || flagsOf(call).includes('RWF_APPEND')) return this.#disk.sizeOf(inode);
+    return offsetOf(call) >= 0 ? offsetOf(call) : file.position;
+  }
+
+  #refuse(call: SystemCall): void {
+    const file = this.#processes.fileOf(call, destinationOf(call));
+    if (file?.inode === undefined) return;
+    const { inode } = file;
+    const bytes = /sendfile|copy/.test(call.name) ? this.#copied(call)() : bytesOf(call.args);
+    this.#disk.refused.push({ call, inode, position: this.#positionOf(call, file, inode), bytes });
+  }
+
+  /** Advances the source of a copy between descriptors. @returns a function that builds the bytes that it was to copy */
   #copied(call: SystemCall): () => Buffer {
     const [descriptor, offset] = call.args.slice(call.name === 'sendfile' ? 1 : 0);
     const source = this.#processes.fileOf(call, descriptor);
     if (source === undefined) return () => Buffer.alloc(0);
     const start = offset === 'NULL' ? source.position : numberOf(offset);
-    if (offset === 'NULL') source.position += call.result;
-    return () => this.#sourceOf(call, source)?.bytes(start, start + call.result) ?? Buffer.alloc(0);
+    if (offset === 'NULL') source.position += Math.max(0, call.result);
+    const length = numberOf(call.args[call.name === 'sendfile' ? 3 : 4]);
+    return () => this.#sourceOf(call, source)?.bytes(start, start + length) ?? Buffer.alloc(0);
   }
 
   /** The content that a call copied from. A file outside the data directory still has it, unless it has changed since. */
@@ -297,7 +335,13 @@ export class Interpreter {
     const [, to] = this.#paths(call);
     if (to !== undefined && this.#exclusive.has(path!)) disk.temporaries.add(path!);
     if (path === undefined || inode === undefined) {
-      if (to !== undefined) disk.whyIncomplete ??= `${to} comes from outside node.data`;
+      if (to === undefined) return;
+      disk.whyIncomplete ??= `${to} comes from outside the data directory, and the trace does not show its creation`;
+      if (path === undefined) this.movedIn.add(this.#fullPaths(call)[0]!);
+    } else if (this.#followed.has(path)) {
+      const kind = name.startsWith('link') ? 'link' : 'rename';
+      if (to !== undefined) disk.changeNames(operationOf(call, to, `${kind} of ${path} to ${to}`), [to, inode]);
+      if (kind !== 'link') this.#followed.set(path, undefined);
     } else if (name.startsWith('link')) {
       if (to !== undefined) disk.changeNames(operationOf(call, to, `link of ${path} to ${to}`), [to, inode]);
     } else if (to === undefined) {
@@ -373,13 +417,16 @@ export class Interpreter {
     if (name === '') return this.#inode(call, call.args[0]);
     const file = this.#processes.fileOf(call, /^\/(?:proc\/[\w-]+|dev)\/fd\/(\d+)$/.exec(name)?.[1]);
     if (file) return [this.#inside(pathOf(file.opening.resultText)), file.inode];
-    const [path] = this.#paths(call, follows);
+    const [full] = this.#fullPaths(call, follows);
+    if (this.#followed.has(full!)) return [full, this.#followed.get(full!)];
+    const path = this.#inside(full!);
     return path === undefined ? [] : [path, this.#disk.find(path)];
   }
 
   /** What a descriptor refers to, if that is in the data directory. */
   #inode(call: SystemCall, descriptor: string | undefined): [path?: string, inode?: Inode | undefined] {
-    const path = this.#inside(pathOf(descriptor));
+    const full = pathOf(descriptor);
+    const path = this.#followed.get(full) ? full : this.#inside(full);
     if (path === undefined) return [];
     // A sync needs no file position, so its path suffices.
     const inode =
@@ -389,28 +436,46 @@ export class Interpreter {
     return [path, inode];
   }
 
+  #paths(call: SystemCall): (string | undefined)[] {
+    return this.#fullPaths(call).map((full) => this.#inside(full));
+  }
+
   /** The call's path arguments, each resolved against the directory descriptor before it. */
-  #paths(call: SystemCall, followsLast = false): (string | undefined)[] {
+  #fullPaths(call: SystemCall, followsLast = false): string[] {
     return call.args.flatMap((arg, i) => {
       if (!arg.startsWith('"')) return [];
       const directory = pathOf(call.args[i - 1]) || this.#processes.threadOf(call).place.cwd;
-      return [this.#inside(this.#resolve(directory, `${bytesOf([arg])}`, followsLast))];
+      return [this.#resolve(directory, `${bytesOf([arg])}`, followsLast)];
     });
   }
 
-  /** Makes a path absolute, through the symbolic links that the data directory has at this point of the trace. */
+  /** Makes a path absolute, through its symbolic links. */
   #resolve(directory: string, path: string, followsLast: boolean): string {
     const names = (isAbsolute(path) ? path : `${directory}/${path}`).split('/').filter(Boolean);
     let full = '/';
     for (let links = 0; names.length > 0; ) {
       full = join(full, names.shift()!);
-      const inode = this.#disk.find(this.#inside(full) ?? '.');
-      if (inode?.kind !== 'symlink' || (names.length === 0 && !followsLast) || ++links > LINKS_MAX) continue;
-      const target = `${inode.content.bytes()}`;
+      const target = names.length > 0 || followsLast ? this.#targetOf(full) : undefined;
+      if (target === undefined || ++links > LINKS_MAX) continue;
       names.unshift(...target.split('/'));
       full = isAbsolute(target) ? '/' : dirname(full);
     }
     return full;
+  }
+
+  /** Where a symbolic link leads: in the data directory at this point of the trace, and elsewhere now. */
+  #targetOf(full: string): string | undefined {
+    if (isWithin(full, this.#root)) {
+      const inode = this.#disk.find(this.#inside(full) ?? '.');
+      return inode?.kind === 'symlink' ? `${inode.content.bytes()}` : undefined;
+    }
+    // The links in these two depend on the process that reads them.
+    if (isWithin(full, '/proc') || isWithin(full, '/dev')) return undefined;
+    try {
+      return lstatSync(full).isSymbolicLink() ? readlinkSync(full) : undefined;
+    } catch {
+      return undefined;
+    }
   }
 
   /** The path relative to the data directory; undefined if images do not include it. */

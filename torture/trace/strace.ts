@@ -1,5 +1,6 @@
 /** The strace command that records a program's file operations, and holds or fails its syncs. It needs no root. */
 import { spawnSync } from 'node:child_process';
+import type { LimitedWrite } from './size-limit.js';
 
 export const SYNC_CALLS: readonly string[] = ['fsync', 'fdatasync', 'msync', 'syncfs', 'sync'];
 /** What goes through these interfaces is invisible. They are denied, as in a container, and most programs fall back to plain calls. */
@@ -16,9 +17,6 @@ const FILE_CALLS = [
 /** What system-calls.ts parses. */
 const FORMAT = ['-f', '--seccomp-bpf', '-q', '-ttt', '-T', '-y', '-xx'];
 const WRITE_BYTES_MAX = 32 * 1024 * 1024;
-/** The writes that are held for a short write: that one, the write of its rest, and the next. */
-const HELD_WRITES = 3;
-const HELD_WRITE_MS = 250;
 
 export interface Injection {
   readonly calls: readonly string[];
@@ -26,13 +24,13 @@ export interface Injection {
   readonly holdMs?: number;
   /** Default: EIO. */
   readonly error?: 'ENOSPC';
-  /** The call stores only a part of its bytes (short-write.ts). It needs one path, and one number as `when`. */
-  readonly isShort?: boolean;
+  /** The calls are only held, so that a limit on the size of files can fail or shorten one of them. */
+  readonly limit?: LimitedWrite;
   /** Only the calls on these files are hit, and traced. */
   readonly paths?: readonly string[] | undefined;
   /** Gives Node.js a pool of one thread, which reaches a count soonest. */
   readonly hasOneThread?: boolean;
-  /** Which calls are hit, as `first+step`. strace counts for each thread and call. Default: all. */
+  /** Which calls are hit, as `first+step` or `first..last`. strace counts for each thread and call. Default: all. */
   readonly when?: string;
 }
 
@@ -54,13 +52,10 @@ export function straceCommand(file: string, injection?: Injection, hasData = tru
     'raw=read,readv',
     DENIAL,
   ];
-  if (injection?.isShort) {
+  if (injection?.limit) {
     // Without this, a trace that has no data lacks the lengths of a vector's parts too.
-    expressions.push('abbrev=none');
-    const nth = Number(injection.when);
-    expressions.push(
-      `inject=${setOf(injection.calls)}:delay_enter=${HELD_WRITE_MS * 1000}:when=${nth}..${nth + HELD_WRITES - 1}`,
-    );
+    if (!hasData) expressions.push('abbrev=none');
+    expressions.push(expressionOf({ ...injection, holdMs: injection.limit.holdMs }));
   } else if (injection !== undefined) expressions.push(expressionOf(injection));
   const flags = [...FORMAT, '-s', `${hasData ? WRITE_BYTES_MAX : 0}`, '-o', file];
   // The threads of a pool reach the count one after another. Several failures in a row would hide a single retry.
@@ -68,7 +63,7 @@ export function straceCommand(file: string, injection?: Injection, hasData = tru
   if (hasOneThread) flags.push('-E', 'UV_THREADPOOL_SIZE=1');
   for (const path of injection?.paths ?? []) flags.push('-P', path);
   // The limit that shortens a write also sends a signal, which a full disk does not.
-  const shield = injection?.isShort ? ['sh', '-c', 'trap "" XFSZ; exec "$@"', 'sh'] : [];
+  const shield = injection?.limit ? ['sh', '-c', 'trap "" XFSZ; exec "$@"', 'sh'] : [];
   return [...shield, 'strace', ...flags, ...expressions.flatMap((expression) => ['-e', expression]), '--'];
 }
 

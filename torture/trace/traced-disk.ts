@@ -66,6 +66,14 @@ export interface Sync extends Operation {
   readonly process: { readonly endMs: number };
 }
 
+export interface RefusedWrite {
+  readonly call: SystemCall;
+  readonly inode: Inode;
+  readonly position: number;
+  /** All that the call was to store. It is empty for an allocation. */
+  readonly bytes: Buffer;
+}
+
 export function overlaps({ data }: Change, [start, end]: Range): boolean {
   return data?.do === 'write' && data.position < end && data.position + data.length > start;
 }
@@ -83,6 +91,8 @@ export class TracedDisk {
   readonly node: number;
   /** The whole trace. */
   calls: readonly SystemCall[] = [];
+  /** The path of the data directory in those calls. */
+  root = '';
   readonly changes: Change[] = [];
   /** Every sync and synchronous write, including those outside the data directory. */
   readonly syncs: Sync[] = [];
@@ -94,6 +104,8 @@ export class TracedDisk {
   readonly unseen: (readonly [fromMs: number, toMs: number])[] = [];
   /** The calls that needed space in a data file. */
   readonly writes: { readonly call: SystemCall; readonly path: string }[] = [];
+  /** The writes that failed, or stored only a part. */
+  readonly refused: RefusedWrite[] = [];
   /** What a node of a failover had to do from each time on; no name for its ordinary work. */
   readonly phases: { readonly name: string | undefined; readonly fromMs: number }[] = [];
   /** The paths that were created as mkstemp does it, and then renamed or linked. */

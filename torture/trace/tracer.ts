@@ -7,7 +7,7 @@ import { IMAGE_BYTES_MAX, isVolatile, type Image, readImage, whyNoImage } from '
 import { Interpreter } from './interpreter.js';
 import type { Reading } from './mapped-files.js';
 import { whyNoReboot } from './reboot.js';
-import { ShortWrite } from './short-write.js';
+import { SizeLimit } from './size-limit.js';
 import { type Injection, straceCommand } from './strace.js';
 import { bytesOf, parseCalls, pathOf } from './system-calls.js';
 import { TracedDisk } from './traced-disk.js';
@@ -23,7 +23,7 @@ const MARKS = new RegExp(
   [
     / (?<hit>\(DELAYED\)|= -1 (?:EIO|ENOSPC) )/,
     / (?<tooLarge>= -1 EFBIG )/,
-    /^(?<thread>\d+) +[\d.]+ (?<write>p?write\w*)\(/,
+    /^(?<thread>\d+) +[\d.]+ (?<write>p?write\w*|sendfile|fallocate|copy_file_range)\((?:(?<=range\()[^,\n]*,[^,\n]*, )?(?<file>\d+<[^>\n]*)>/,
     / (?<sync>\w*sync(?:fs)?)\(/,
     / mmap\([^\n<]*PROT_WRITE, MAP_SHARED[^\n<]* (?<mapped>\d+<[\\x\da-f]+)>/,
     / (?:rename|link)\w*\([^\n"]*(?<from>"[^\n"]*")[^\n"]*(?<to>"[^\n"]*")/,
@@ -49,7 +49,9 @@ export class Tracer {
   hits = 0;
   readonly #place: TracePlace;
   readonly #isFiltered: boolean;
-  #shortWrite: ShortWrite | undefined;
+  readonly #hasLimit: boolean;
+  #limit: SizeLimit | undefined;
+  #pidOf: () => number | undefined = () => undefined;
   readonly #fd: number;
   /** The names, without their directories, that mapped files have had. */
   readonly #names = new Set<string>();
@@ -62,7 +64,8 @@ export class Tracer {
   constructor(place: TracePlace, injection?: Injection, hasData = true) {
     this.#place = place;
     this.#isFiltered = injection?.paths !== undefined;
-    this.#shortWrite = injection?.isShort ? new ShortWrite(injection) : undefined;
+    this.#limit = injection?.limit && new SizeLimit(injection.limit);
+    this.#hasLimit = this.#limit !== undefined;
     this.#fd = openSync(place.file, 'w+');
     this.command = straceCommand(place.file, injection, hasData && !this.#isFiltered);
   }
@@ -73,20 +76,26 @@ export class Tracer {
 
   /** @param pidOf gives the id of strace while it runs */
   follow(pidOf: () => number | undefined): void {
+    this.#pidOf = pidOf;
     this.#timer = setInterval(() => {
-      const [hasSynced, pid] = [this.#scan(), pidOf()];
-      if (pid === undefined || this.#names.size === 0 || !(hasSynced || Date.now() > this.#readAgainMs)) return;
-      // A sync stays held for as long as strace is stopped.
-      signalProcess(pid, 'SIGSTOP');
-      this.#read();
-      signalProcess(pid, 'SIGCONT');
+      const hasSynced = this.#scan();
+      if (this.#names.size > 0 && (hasSynced || Date.now() > this.#readAgainMs)) this.#whileHeld(() => this.#read());
     }, POLL_MS).unref();
+  }
+
+  /** A call stays held for as long as strace is stopped. */
+  #whileHeld(work: () => void): void {
+    const pid = this.#pidOf();
+    if (pid === undefined) return;
+    signalProcess(pid, 'SIGSTOP');
+    work();
+    signalProcess(pid, 'SIGCONT');
   }
 
   stop(): void {
     clearInterval(this.#timer);
     // From now on, the ids in the trace may belong to other processes.
-    this.#shortWrite = undefined;
+    this.#limit = undefined;
   }
 
   /**
@@ -106,12 +115,20 @@ export class Tracer {
     rmSync(file);
     const why = whyNoImage(root);
     const left = why === undefined ? readImage(root) : new Map();
-    const disk = base instanceof TracedDisk ? base : new TracedDisk(node, this.#isFiltered ? left : base);
-    disk.whyIncomplete = why;
-    disk.calls = calls;
-    if (this.#isFiltered) return disk;
-    const interpreter = new Interpreter(disk, root, cwd);
+    const diskOn = (image: Image | TracedDisk): TracedDisk => {
+      const disk = image instanceof TracedDisk ? image : new TracedDisk(node, image);
+      return Object.assign(disk, { whyIncomplete: why, calls, root });
+    };
+    if (this.#isFiltered) return diskOn(base instanceof TracedDisk ? base : left);
+    let disk = diskOn(base);
+    let interpreter = new Interpreter(disk, root, cwd);
     await interpreter.run(calls, this.#readings);
+    // Only its rename shows that a file outside the data directory matters, so a second pass follows it from its creation.
+    if (interpreter.movedIn.size > 0 && !(base instanceof TracedDisk)) {
+      disk = diskOn(base);
+      interpreter = new Interpreter(disk, root, cwd, interpreter.movedIn);
+      await interpreter.run(calls, this.#readings);
+    }
     if (disk.readsBootId) disk.whyIncomplete ??= whyNoReboot(dirname(file));
     if (disk.whyIncomplete === undefined) interpreter.compare(left);
     return disk;
@@ -127,12 +144,15 @@ export class Tracer {
       this.#position += bytes.length - known;
       for (const { index, groups, 0: text } of bytes.toString('latin1').matchAll(MARKS)) {
         if (index + text.length <= known) continue;
-        const { hit, sync, mapped, from, to, thread, write, tooLarge } = groups!;
+        const { hit, sync, mapped, from, to, thread, write, file, tooLarge } = groups!;
         const path = pathOf(mapped);
-        if (hit) this.hits++;
-        // The limit counts as a hit by itself, since strace can exit before it marks the write that a program stops at.
-        if (write && this.#shortWrite?.began(Number(thread), write)) this.hits++;
-        if (tooLarge) this.#shortWrite?.lift();
+        if (hit && !this.#hasLimit) this.hits++;
+        const limit = this.#limit;
+        if (write && limit?.count(Number(thread), write, file!)) {
+          this.hits++;
+          this.#whileHeld(() => limit.impose(Number(thread), file!));
+        }
+        if (tooLarge && limit) this.#whileHeld(() => limit.lift());
         if (sync) hasSynced = true;
         if (!this.#isFiltered && path.startsWith(`${this.#place.root}/`) && !isVolatile(path))
           this.#names.add(basename(path));

@@ -139,7 +139,10 @@ test('a failed sync drops its pages for good, except those that are written agai
 });
 
 test.for([
-  ['printf 1 >../a; mv ../a a', 'a comes from outside node.data'],
+  [
+    'mkdir ../moved; mv ../moved a',
+    'a comes from outside the data directory, and the trace does not show its creation',
+  ],
   ['ln old ../alias; printf 1 >>../alias', 'the traced calls do not explain the content of old'],
 ] as const)('the trace of "%s" is incomplete', async ([script, why]) => {
   expect((await trace(script)).recording.whyIncomplete).toBe(why);

@@ -165,11 +165,11 @@ test.concurrent('a report says at which step the check failed, and keeps the mes
   );
 });
 
-test.concurrent('the workload goes on until the store has compacted', async () => {
-  const file = logWith(
-    "if (++puts === 90) fs.writeFileSync(path, [...map].map((one) => JSON.stringify(one) + '\\n').join(''));",
-  );
+test.concurrent('the workload goes on after a first compaction, to the last new place that writes', async () => {
+  const file =
+    logWith(`if (++puts === 5) { fs.writeFileSync(path + '.old', 'x'.repeat(5000)); fs.rmSync(path + '.old'); }
+    if (puts === 90) fs.writeFileSync(path, [...map].map((one) => JSON.stringify(one) + '\\n').join(''));`);
   expect(await verdictOf(file, { only: ['fail-write'], states: 10 })).toMatch(
-    /FAILED.*error +in the write of \d+ bytes at 0 to log/s,
+    /FAILED.*error +in the write of \d+ bytes at 0 to log\n/s,
   );
 });

@@ -24,7 +24,7 @@ const RUNS = [
   ['lmdb', 'noMetaSync', 10],
   ['classic-level', 'sync', 0, '--file-system', 'ext4', '--accept', 'fail-write:loss'],
   ['write-file-atomic', 'plain', 10],
-  ['write-file-atomic', 'directory-fsync', 0],
+  ['write-file-atomic', 'directory-fsync', 0, '--accept', 'fail-write:loss'],
   ['pglite', 'default', 10],
   ['sqlite', 'EXTRA', 0],
   ['sqlite', 'FULL', 10],

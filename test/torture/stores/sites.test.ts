@@ -157,7 +157,42 @@ test('an error reaches a checkpoint, though the store stops at any earlier one',
 
 test('an error reaches a file whose name differs in each run', async () => {
   const file = scripts('for n in 1 2 3 4 5; do echo 1 >$$.tmp || true; mv $$.tmp $n; echo $n; done');
-  expect(await verdictOf(file, { only: ['fail-write'], states: 9 })).toMatch(/FAILED.*one write fails with ENOSPC/s);
+  expect(await verdictOf(file, { only: ['fail-write'], states: 9 })).toMatch(/FAILED.*one write fails, then/s);
+});
+
+/** Saves two versions under temporary names of random letters. `save` is to store `text` in `file`. */
+const savingTwice = (save: string) =>
+  moduleOf(`import fs from 'node:fs';
+  const text = 'x'.repeat(10_000);
+  export default {
+    prepare() {},
+    async workload({ data, promise }) {
+      for (const version of [1, 2]) {
+        const path = data + '/' + Math.random().toString(36);
+        const file = await fs.promises.open(path, 'w');
+        ${save}
+        fs.renameSync(path, data + '/a');
+        promise(version);
+      }
+    },
+    check: ({ data, promised }) => promised.length === 0 || fs.readFileSync(data + '/a', 'utf8') === text,
+  };`);
+
+test('a short write to a file of any name is found, though the next save hides it', async () => {
+  const file = savingTwice('await file.write(text);');
+  expect(await verdictOf(file, { only: ['fail-write'] })).toMatch(/only a part, then a kill at the next promise/);
+});
+
+test('a failed write is checked at the first promise after it', async () => {
+  const file = scripts('for n in 1 2; do echo $n >a || true; echo a; done');
+  expect(await verdictOf(file, { only: ['fail-write'] })).toMatch(/one write fails, then a kill at the next promise/);
+});
+
+test('with an empty prepare, a failure before the first promise counts', async () => {
+  const sh = (script: string) => ['sh', '-ec', `cd $0; ${script}`];
+  const check = sh('if read a || test -e a; then test -s a; fi');
+  const file = moduleOf({ prepare: ['true'], workload: sh('echo 1 >a; sync a .; echo a'), check });
+  expect(await verdictOf(file)).toMatch(/FAILED.*creation of a/s);
 });
 
 test('an error reaches its site after an empty write to the same file', async () => {

@@ -55,6 +55,12 @@ test('images keep modes, times and links, and plain cp gets a verdict', async ()
   );
 });
 
+test('a file that is written outside and moved in needs its fsync', async () => {
+  const saving = (sync: string) => scripts(`echo 1 >../new; ${sync}; mv ../new a; sync .; echo a`);
+  expect(await verdictOf(saving('true'))).toMatch(/lost +the write of 2 bytes at 0 to \/\S+\/new/);
+  expect(await verdictOf(saving('sync ../new'))).toBe('passed');
+});
+
 test('a missing directory fsync fails, except on the states of ext4', async () => {
   const file = scripts('echo 1 >a; sync a; echo a');
   expect(await verdictOf(file)).toContain('finding  crash-states:loss:creation-a');
@@ -130,7 +136,8 @@ test('a recovery that fails only while it is traced is not passed', async () => 
 test('a weak setting whose writes could not be failed is not passed', async () => {
   const file = moduleOf({
     settings: { weak: { flush: 'none' } },
-    workload: ['sh', '-c', 'echo >$0/$$; echo $$'],
+    // Only the runs that aim at one call have this variable.
+    workload: ['sh', '-c', 'test -n "$UV_THREADPOOL_SIZE" || { echo >$0/a; echo a; }'],
     check: ['sh', '-c', '! read name || test -s $0/$name'],
   });
   expect(await verdictOf(file, { only: ['fail-write'] })).toMatch(/no write was hit.*INCONCLUSIVE/s);
