@@ -9,6 +9,7 @@ import { newSeed, seedOf, timeOf } from './flags.js';
 import { imagesCommand } from './images-command.js';
 import { EXIT_HELP, exitCodeOf, NOT_COVERED } from './outcome/exit.js';
 import { BROKERS, type BrokerName } from './processes/brokers.js';
+import { runCommand } from './run-command.js';
 import { simCommand } from './sim-command.js';
 import { addTargetFlags, runTargetCommand, type TargetFlags } from './target-command.js';
 
@@ -40,6 +41,7 @@ export function tortureCommand(): Command {
     )
     .option('--out <folder>', 'where the history, logs and data of a failed run are saved', 'varve-torture')
     .option('--json', 'print the result as JSON')
+    .addCommand(runCommand())
     .addCommand(simCommand())
     .addCommand(imagesCommand())
     .addCommand(attackCommand('kill', 'real processes under load: kill -9, SIGSTOP, restarts'))

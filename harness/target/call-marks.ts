@@ -43,15 +43,19 @@ export const SITE_FRAMES = 2;
 
 export const isWrapper = (frame: string): boolean => WRAPPER.test(frame);
 
-/** The frames of a stack that belong to the store, innermost first, each as `function (file:line)` or `file:line`. */
-export function framesOf(stack = ''): string[] {
+/**
+ * The frames of a stack that belong to the store, innermost first, each as `function (file:line)` or `file:line`.
+ * @param host the tool's file that runs the store
+ */
+export function framesOf(stack = '', host = process.argv[1]!): string[] {
   // In the package, this file is part of a chunk in another folder than the host.
-  const ownFolders = [process.argv[1]!, fileURLToPath(import.meta.url)].map(dirname);
+  const ownFolders = [host, fileURLToPath(import.meta.url)].map(dirname);
   const frames: string[] = [];
   for (const [, name, place, line] of stack.matchAll(FRAME)) {
     const file = place!.startsWith('file:') ? fileURLToPath(place!) : place!;
     if (ownFolders.includes(dirname(file))) continue;
-    const where = `${relative('', file)}:${line}`;
+    const path = relative('', file);
+    const where = `${path.startsWith('../../') ? file : path}:${line}`;
     frames.push(name ? `${name} (${where})` : where);
   }
   // Frames of libraries that wrap node:fs are dropped, since they could use up `FRAMES_MAX`. The innermost frames always stay: earlier
@@ -59,16 +63,16 @@ export function framesOf(stack = ''): string[] {
   return frames.filter((frame, i) => i < SITE_FRAMES || !isWrapper(frame)).slice(0, FRAMES_MAX);
 }
 
-function mark(kind: string, operand: number | string): void {
+function mark(kind: string, operand: number | string, host: string): void {
   const { stackTraceLimit } = Error;
   Error.stackTraceLimit = CAPTURED_FRAMES;
-  const stack = framesOf(`${new Error().stack}`);
+  const stack = framesOf(`${new Error().stack}`, host);
   Error.stackTraceLimit = stackTraceLimit;
   existsSync(MARK_PREFIX + JSON.stringify({ kind, operand, stack } satisfies CallMark));
 }
 
 /** Marks this thread's file operations from now on. The binding is no public API: a call that bypasses it only lacks its stack. */
-export function markCalls(): void {
+export function markCalls(host = process.argv[1]!): void {
   type Binding = Record<string, ((...args: unknown[]) => unknown) | undefined>;
   const binding = (process as { binding?: (name: string) => Binding }).binding?.('fs') ?? {};
   for (const [kind, names] of Object.entries(BINDINGS)) {
@@ -78,8 +82,8 @@ export function markCalls(): void {
       binding[name] = (...args) => {
         const [operand, data] = args;
         // Given a path, writeFileUtf8 begins with an open. Given no data, it makes no call.
-        if (typeof operand !== 'number') mark(kind === 'write' ? 'open' : kind, `${operand}`);
-        else if (data !== '') mark(kind, operand);
+        if (typeof operand !== 'number') mark(kind === 'write' ? 'open' : kind, `${operand}`, host);
+        else if (data !== '') mark(kind, operand, host);
         return original.apply(binding, args);
       };
     }

@@ -15,7 +15,10 @@ export interface WorkloadTarget {
   readonly settings?: Readonly<Record<string, Omit<TargetPromises, 'acks' | 'once'>>>;
   /** Fills the empty directory, once. What it leaves counts as durable. */
   readonly prepare?: readonly string[] | ((context: StoreContext) => unknown);
-  /** Changes the data, and calls `promise` with a JSON value whenever something must survive from now on. A command prints a line. */
+  /**
+   * Changes the data, and calls `promise` with a JSON value whenever something must survive from now on. A command prints a line.
+   * If it prints none, its exit with 0 is the promise `exit 0`.
+   */
   readonly workload:
     | readonly string[]
     | ((context: StoreContext & { readonly promise: (value: unknown) => void }) => unknown);

@@ -22,7 +22,7 @@ async function programFor(args: readonly string[]): Promise<Command> {
 Examples:
   $ varve dev --all
   $ varve bench --preset start
-  $ varve torture --target store.mjs
+  $ varve torture run --dir state -- ./app save
   $ varve cluster init host1 host2 host3 --kafka
   $ varve node can-stop 2 --broker 127.0.0.1:9101
 

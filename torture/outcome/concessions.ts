@@ -81,6 +81,10 @@ export const CONCESSIONS = {
     why: 'the target had not failed in that trace',
   },
   'blind-check': { effect: 'incomplete', what: 'the first recording shows that no check could notice a loss' },
+  'lenient-check': {
+    effect: 'incomplete',
+    what: 'the check accepts emptied files, or the old state after a promise of durability',
+  },
   'denied-calls': { effect: 'omitted', what: 'the program is denied io_uring and Linux AIO' },
   'no-images': { effect: 'untraceable', what: 'the trace does not explain the data directory, or hits no write' },
   'broken-trace': { effect: 'incomplete', what: 'a later trace is unusable, and a promise depends on it' },
@@ -109,7 +113,7 @@ export const CONCESSIONS = {
 
   // Injected errors and holds.
   'nothing-to-strike': { effect: 'skipped', what: 'the program makes no such call, or there is no intact image' },
-  'missed-call': { effect: 'incomplete', what: 'no attempt hit a sync under load' },
+  'missed-call': { effect: 'incomplete', what: 'no attempt hit a sync under load, or a call site of a command' },
   'errors-at-syncs': { effect: 'omitted', what: 'no attempt hit a write, so the syncs report the full disk' },
   'stops-at-slow-sync': {
     effect: 'named',

@@ -9,7 +9,7 @@ import { LimitedWrites, positionOf } from './limited-writes.js';
 import {
   RUNS_SHARE,
   restartAfter,
-  SITE_LOAD,
+  loadFor,
   type SiteError,
   sitesFor,
   strikeEachSite,
@@ -30,31 +30,40 @@ const PATHS_MAX = 1000;
 /** The writes that are held for a short write: that one, the write of its rest, and the next. */
 const HELD = { writes: 3, holdMs: 250 };
 
-/** An error of one write to a file of a known name: it fails, or stores only the bytes that fit. Only that file is traced. */
-function writeError(run: StagesRun, first: Recording, effect: 'failed' | 'shortened', idleMs: number): SiteError {
-  const isShort = effect === 'shortened';
-  const fault = `fail-write: one write ${isShort ? 'stores only a part' : 'fails with ENOSPC'}`;
+/** The writes that can fail, or those that can be cut short, since they cross the end of a page. */
+export function writesFor(effect: 'failed' | 'shortened', first: Recording): Pick<SiteError, 'effect' | 'candidates'> {
   const canBeShort = (write: Change): boolean => {
     // The nodes of a broker write at other positions in each run, so only their appends can be aimed at.
     const limit = limitFor((first.isStore ? positionOf(write) : undefined) ?? write.sizeBefore!);
     return overlaps(write, [limit, Infinity]) && overlaps(write, [0, limit]);
   };
+  return {
+    effect,
+    candidates({ changes, writes }) {
+      const calls = new Set(writes.map(({ call }) => call));
+      return changes.filter(
+        (one): one is Change & Traced => calls.has(one.call!) && (effect === 'failed' || canBeShort(one)),
+      );
+    },
+  };
+}
+
+/** An error of one write to a file of a known name: it fails, or stores only the bytes that fit. Only that file is traced. */
+function writeError(run: StagesRun, first: Recording, effect: 'failed' | 'shortened', idleMs: number): SiteError {
+  const isShort = effect === 'shortened';
+  const fault = `fail-write: one write ${isShort ? 'stores only a part' : 'fails with ENOSPC'}`;
   const counted = ({ writes }: TracedDisk, { call, path }: Traced): SystemCall[] =>
     writes.filter((one) => one.path === path && one.call.name === call.name).map(({ call }) => call);
   return {
-    effect,
+    ...writesFor(effect, first),
     counted,
-    candidates({ changes, writes }) {
-      const calls = new Set(writes.map(({ call }) => call));
-      return changes.filter((one): one is Change & Traced => calls.has(one.call!) && (!isShort || canBeShort(one)));
-    },
     async strike(operation, nth) {
       const { name } = operation.call;
       const position = first.isStore ? positionOf(operation as Change) : undefined;
       const limit = { call: name, nth, position, isShort, holdMs: HELD.holdMs };
       const how = isShort ? { limit, when: `${nth}..${nth + HELD.writes - 1}` } : { when: `${nth}` };
       const injection = { calls: [name], paths: [operation.path], error: 'ENOSPC', ...how } as const;
-      const recording = await run.inject(fault, { ...SITE_LOAD, injection, idleMs });
+      const recording = await run.inject(fault, { ...loadFor(first, operation), injection, idleMs });
       if (recording.readyMs === Infinity || recording.whyIncomplete !== undefined) return;
       // The trace of one file shows no sites, so a hit is known by its number among the writes to that file.
       const hits = first.disks.flatMap((disk, i) => {

@@ -1,10 +1,11 @@
 /** The stages that have strace hold a sync, or make it fail. */
+import { SHORTEST_LOAD } from '../../harness/target/key-value.js';
 import { PAGE_BYTES } from '../images/disk-model.js';
 import type { TargetStage } from '../outcome/outcome.js';
 import { type Injection, SYNC_CALLS } from '../trace/strace.js';
 import type { Sync } from '../trace/traced-disk.js';
 import { droppedPages, seenFrom, worstOnExt4 } from './choice.js';
-import { callsLike, hasStarted, SITE_LOAD, type SiteError, strikeEachSite } from './site-errors.js';
+import { callsLike, hasStarted, loadFor, type SiteError, strikeEachSite } from './site-errors.js';
 import { siteOf } from './sites.js';
 import { SAMPLES, type StagesRun } from './stages-run.js';
 import type { Recording } from './subject.js';
@@ -31,9 +32,13 @@ export async function failEachSync(run: StagesRun, first: Recording, runsMax?: n
     effect: 'failed',
     candidates: ({ syncs }) => syncs.filter(({ call, inode }) => inode && SYNC_CALLS.includes(call.name)),
     counted: callsLike,
-    async strike({ call }, nth) {
+    async strike(operation, nth) {
+      const { call } = operation;
       const fault = `fail-fsync: one ${call.name} fails with EIO`;
-      const recording = await run.inject(fault, { ...SITE_LOAD, injection: { calls: [call.name], when: `${nth}` } });
+      const recording = await run.inject(fault, {
+        ...loadFor(first, operation),
+        injection: { calls: [call.name], when: `${nth}` },
+      });
       // An error while the store is being created breaks no promise.
       if (syncsOf(recording).some(({ call }) => /INJECTED/.test(call.resultText) && !hasStarted(recording, call)))
         return run.giveWay('error-at-start', 'a failed fsync while the store is being created');
@@ -65,7 +70,10 @@ export async function injectSyncs(
   let cause = '';
   for (const nth of firstHits(run, busiest)) {
     const injection = { calls: [busiest.name], ...effect, when: isHold ? `${nth}` : `${nth}+${FAILURE_STEP}` };
-    const recording = await run.inject(fault, { ...(isHold ? { records: 1 } : FAILING_LOAD), injection });
+    const recording = await run.inject(fault, {
+      ...(isHold ? { records: 1, writesMax: SHORTEST_LOAD.writes } : FAILING_LOAD),
+      injection,
+    });
     if (recording.error) cause = `: ${recording.error.message}`;
     if (!(await checkSyncHits(run, stage, recording, fault))) continue;
     // Writes that pile up behind a slow sync take paths that no other recording reaches.

@@ -24,7 +24,7 @@ export interface NextCrash {
 }
 
 /** image.json. Brokers store their addresses and paths, so a replay uses the same ports and the same temporary folder. */
-interface Manifest extends Omit<Scene, 'images'> {
+interface Manifest extends Omit<Scene, 'images' | 'origin'> {
   readonly story: readonly string[];
   readonly folder: string;
   readonly ports: number[][];
@@ -48,9 +48,13 @@ export interface Evidence {
   readonly earlier?: (Pick<Evidence, 'scene' | 'story'> & Pick<Manifest, 'next'>) | undefined;
 }
 
-/** @returns the command that replays the image */
-function save(path: string, subject: Subject, { scene, story, next }: NonNullable<Evidence['earlier']>): string {
-  const { images, ...rest } = scene;
+/** @returns the command that replays the image, if there is one */
+function save(
+  path: string,
+  subject: Subject,
+  { scene, story, next }: NonNullable<Evidence['earlier']>,
+): string | undefined {
+  const { images, origin: _, ...rest } = scene;
   const { file, setting, loadVersion } = subject.plan;
   const manifest: Manifest = {
     story,
@@ -65,6 +69,7 @@ function save(path: string, subject: Subject, { scene, story, next }: NonNullabl
     mkdirSync(join(path, `node-${i + 1}`), { recursive: true });
     writeImage(join(path, `node-${i + 1}`), image);
   }
+  if (subject.imageLine) return undefined;
   writeFileSync(join(path, 'image.json'), `${JSON.stringify(manifest, undefined, 2)}\n`);
   return `npx varve torture --target ${shellWord(file)} --setting ${setting} --image ${shellWord(path)}`;
 }
@@ -79,11 +84,12 @@ export function keepImage(
   try {
     const last = save(path, subject, { scene, story });
     const first = earlier && save(join(path, FIRST_CRASH), subject, earlier);
-    const lines = earlier?.next ? [`image    ${first}`, `last     ${last}`] : [`image    ${last}`];
+    const only = subject.imageLine?.(join(path, 'node-1')) ?? `image    ${last}`;
+    const lines = earlier?.next ? [`image    ${first}`, `last     ${last}`] : [only];
     if (subject.keepCheck) lines.push(`debug    ${subject.keepCheck(path, scene)}`);
     if (steps === undefined) return lines;
     const page = {
-      title: `varve torture --target ${file}`,
+      title: `varve torture ${subject.imageLine ? 'run --' : '--target'} ${file}`,
       isFailed: true,
       text: [symptom.message, ...story].join('\n'),
     };

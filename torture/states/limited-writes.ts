@@ -4,10 +4,10 @@
  * first promise after the error, before a later save hides the damage.
  */
 import { dirname, isAbsolute } from 'node:path';
-import { destinationOf, isBelow, type LimitedWrite } from '../trace/size-limit.js';
+import { destinationOf, isBelow, isEndBySizeSignal, isShortWrite, type LimitedWrite } from '../trace/size-limit.js';
 import type { SystemCall } from '../trace/system-calls.js';
 import type { Change } from '../trace/traced-disk.js';
-import { restartsAfterErrors, type SiteError, sitesFor, type Traced } from './site-errors.js';
+import { loadFor, restartsAfterErrors, type SiteError, sitesFor, type Traced } from './site-errors.js';
 import { siteOf } from './sites.js';
 import type { StagesRun } from './stages-run.js';
 import type { Recording } from './subject.js';
@@ -60,10 +60,10 @@ export class LimitedWrites {
     }
   }
 
-  /** @returns whether an attempt hit the write */
+  /** @returns whether the program got the error at that write */
   async #strike(write: Write, kind: Pick<LimitedWrite, 'isShort' | 'isLasting'>): Promise<boolean> {
     const { call, path, disk } = write;
-    // Only a file that is moved in later has an absolute path.
+    // Only a file that is moved or copied in later has an absolute path.
     const directory = isAbsolute(path) ? dirname(path) : disk.root;
     const counted = ({ disks }: Recording): SystemCall[] =>
       disks[0]!.calls.filter((one) => one.name === call.name && isBelow(destinationOf(one), directory));
@@ -77,19 +77,25 @@ export class LimitedWrites {
       const limit = { ...kind, call: call.name, nth: index + 1, directory, position: positionOf(write), holdMs };
       const when = `${Math.max(1, number - reach)}..${number + reach + HELD_AFTER}`;
       const injection = { calls: [call.name], when, limit };
-      const recording = await this.#run.inject(fault, { records: 0, injection, idleMs: this.#idleMs });
+      const recording = await this.#run.inject(fault, {
+        ...loadFor(this.#first, write),
+        injection,
+        idleMs: this.#idleMs,
+      });
       if (recording.whyIncomplete !== undefined) continue;
       const refused = recording.disks[0]!.refused.map((one) => one.call);
       const hit = counted(recording)[index];
+      // A file outside is not followed if the error has kept it from being moved in.
+      const isHit = hit !== undefined && (refused.includes(hit) || /EFBIG/.test(hit.resultText) || isShortWrite(hit));
       // A setting that acknowledges before the write needs space for its next attempt, which a limit that is lifted late denies it.
-      if (hit === undefined || !refused.includes(hit) || (this.#idleMs > 0 && refused.length > 1)) {
+      if (!isHit || (this.#idleMs > 0 && refused.length > 1)) {
         this.#missed = recording;
         continue;
       }
       this.#run.count(`${kind.isShort ? 'shortened' : 'failed'} writes`, 1);
       for (const trial of restartsAfterErrors(recording, fault, refused))
         await this.#run.trials.run({ ...trial, error: { recording: this.#first, write } });
-      return true;
+      return !recording.disks[0]!.calls.some(isEndBySizeSignal);
     }
     return false;
   }

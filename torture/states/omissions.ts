@@ -19,7 +19,7 @@ const FAULTS: Readonly<Record<Effect, { what: string; stage: TargetStage; whyNon
   },
 };
 
-function listed(names: readonly string[]): string {
+export function listed(names: readonly string[]): string {
   const more = names.length > NAMES_MAX ? [`and ${names.length - NAMES_MAX} more`] : [];
   return [...names.slice(0, NAMES_MAX), ...more].map((name) => `\n    ${name}`).join('');
 }

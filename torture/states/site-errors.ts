@@ -10,7 +10,7 @@ import type { Operation, TracedDisk } from '../trace/traced-disk.js';
 import { groupBy } from './lists.js';
 import { type Effect, siteOf } from './sites.js';
 import type { StagesRun } from './stages-run.js';
-import type { Recording } from './subject.js';
+import type { Recording, Script } from './subject.js';
 import type { Trial } from './trials.js';
 
 /** The most runs for one kind of error, as a share of `--states`. A broker takes several times as long for each. */
@@ -18,7 +18,15 @@ export const RUNS_SHARE = { store: 1 / 3, broker: 1 / 15 };
 /** What an error has damaged often shows only once the program has carried on. */
 const PROMISES_AFTER = 3;
 /** A broker's load ends soon after an error at one site, or once it has clearly missed the site. */
-export const SITE_LOAD = { records: 10, sendsMax: 200 };
+const SITE_LOAD = { records: 10, sendsMax: 200 };
+/** A key-value load ends this many writes after the one that is to get the error. */
+const WRITES_AFTER = 12;
+
+/** The load for an error at this operation of the first recording. */
+export function loadFor({ ledger }: Recording, { atMs }: Operation): Script {
+  const writes = ledger.acknowledged.filter(([, { acknowledgedMs }]) => acknowledgedMs < atMs).length;
+  return { ...SITE_LOAD, writesMax: writes + WRITES_AFTER };
+}
 
 export type Traced = Operation & { readonly call: SystemCall };
 
@@ -77,10 +85,13 @@ export async function strikeEachSite(
   error: SiteError,
   runsMax = run.subject.plan.states * RUNS_SHARE[first.isStore ? 'store' : 'broker'],
 ): Promise<void> {
-  // A broker's load ends soon after the error. A workload runs to its end, where the next checkpoint would repair an early error.
+  // A broker's load and a key-value load end soon after the error. Any other workload runs to its end, where the next checkpoint would
+  // repair an early error.
+  const runsToEnd = run.subject.plan.store?.workload !== undefined;
   const latestMs = (first.isStore && first.ledger.acknowledged.at(-PROMISES_AFTER)?.[1].acknowledgedMs) || 0;
   const attempts = sitesFor(run, first, error).flatMap((members) => {
-    const chosen = [members.findLast(({ operation }) => operation.atMs < latestMs) ?? members[0]!, members[0]!];
+    const late = members.findLast(({ operation }) => operation.atMs < latestMs) ?? members[0]!;
+    const chosen = runsToEnd ? [late, members[0]!] : [members[0]!, late];
     const aims = chosen.flatMap(({ disk, operation, site }) => {
       const before = error.counted(disk, operation).filter(({ beginMs }) => beginMs <= operation.call.beginMs);
       const inThread = before.filter(({ thread }) => thread === operation.call.thread);

@@ -3,6 +3,7 @@
  * They share a first recording. Their work is counted in records and states, so a slow machine only takes longer.
  */
 import { Cleanup } from '../../harness/cleanup.js';
+import { VarveError } from '../../src/errors/errors.js';
 import { seeded } from '../images/random.js';
 import { type Conceded, Concessions } from '../outcome/concessions.js';
 import type { Findings } from '../outcome/findings.js';
@@ -15,6 +16,7 @@ import { failWrites } from './full-disk.js';
 import { failSyncs, holdSyncs } from './injections.js';
 import { largeValues } from './large-values.js';
 import { graceOf, SLACK_MS } from './ledger.js';
+import { acceptsOldState } from './lenient-check.js';
 import { majorities } from './majorities.js';
 import { noteOmissions } from './omissions.js';
 import { crashStates } from './power-cuts.js';
@@ -70,6 +72,8 @@ export const STAGES: Readonly<Record<TargetStage, Stage>> = {
 
 export const STATES = 60;
 const RECORDS = 130;
+export const NEEDS_DENIED_CALLS =
+  'it does not work without io_uring or Linux AIO, which no trace shows; configure it to use plain calls';
 
 export interface StagesReport extends Conceded<TargetStage> {
   readonly acknowledged: number;
@@ -104,8 +108,10 @@ export async function runStages(
     const concessions = new Concessions<TargetStage>(stages[0]!);
     const trials = new Trials(subject, findings, concessions, savedIn, onProgress);
     const run = new StagesRun(subject, trials, seeded(seed), onProgress);
-    await runEach(run, stages, findings).catch((error: unknown) => {
+    await runEach(run, stages, findings).catch(async (error: unknown) => {
       if (error instanceof RunError) findings.add('trace', error);
+      else if (error instanceof VarveError && subject instanceof StoreSubject && (await subject.needsDeniedCalls()))
+        for (const fault of stages) concessions.note('no-images', NEEDS_DENIED_CALLS, fault);
       else if (!(error instanceof RunEnded)) throw error;
     });
     run.count('crash states', trials.count);
@@ -133,6 +139,14 @@ async function recordFirst(run: StagesRun): Promise<Recording> {
   }
 }
 
+/** A check that accepts the old state is still explored, but a pass then says nothing about durability. */
+async function noteLenience(run: StagesRun, store: StoreSubject, first: Recording): Promise<void> {
+  if (store.plan.store!.workload === undefined || !(await acceptsOldState(run, store, first))) return;
+  const reason = 'the check passes even without anything that the workload wrote';
+  if (graceOf(store.plan)['power-cut'] === Infinity) run.giveWay('unreached', `whether a promise is kept: ${reason}`);
+  else run.giveWay('lenient-check', `${reason}: compare the data with the promises, or declare flush: 'none'`);
+}
+
 async function runEach(run: StagesRun, stages: readonly TargetStage[], findings: Findings): Promise<void> {
   const first = await recordFirst(run);
   const { disks, readyMs, whyIncomplete, isStore, ledger } = first;
@@ -140,8 +154,7 @@ async function runEach(run: StagesRun, stages: readonly TargetStage[], findings:
     for (const fault of stages) run.concessions.note(name, reason, fault);
   };
   if (disks.some(({ wasDenied }) => wasDenied)) {
-    if (readyMs === Infinity)
-      return giveUp('no-images', 'it does not start without io_uring or Linux AIO, which no trace shows');
+    if (readyMs === Infinity) return giveUp('no-images', NEEDS_DENIED_CALLS);
     run.giveWay('denied-calls', 'a trace with io_uring or Linux AIO: the target was denied them, and used plain calls');
   }
   const whyBlind = await run.subject.whyBlind(first);
@@ -149,6 +162,7 @@ async function runEach(run: StagesRun, stages: readonly TargetStage[], findings:
   if (!isStore && !disks.some(({ mapped, changes }) => mapped.size > 0 || changes.some(({ atMs }) => atMs > readyMs))) {
     return giveUp('blind-check', "the broker's processes wrote nothing in node.data under load");
   }
+  if (run.subject instanceof StoreSubject && whyIncomplete === undefined) await noteLenience(run, run.subject, first);
   if (isStore && ledger.entries.size >= PROMISES_MAX)
     run.giveWay('endless-workload', `the workload after its first ${PROMISES_MAX} promises`);
   for (const fault of (Object.keys(STAGES) as TargetStage[]).filter((name) => stages.includes(name))) {

@@ -2,7 +2,8 @@
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import { closeSync, existsSync, mkdirSync, openSync, readFileSync, realpathSync, writeFileSync } from 'node:fs';
-import { basename, dirname, join, resolve } from 'node:path';
+import { basename, dirname, isAbsolute, join, resolve } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import { type HostNote, NOTE_PREFIX } from '../../harness/target/host-notes.js';
 import { type KeyValueLoad, SHORTEST_LOAD } from '../../harness/target/key-value.js';
 import type { Cleanup } from '../../harness/cleanup.js';
@@ -16,10 +17,11 @@ import { shellWord } from '../../src/input/terminal-text.js';
 import { quoted, RunError } from '../outcome/outcome.js';
 import { digestOf, type Image, readImage, whyNoImage, writeImage } from '../trace/data-directory.js';
 import { rebootCommand } from '../trace/reboot.js';
-import { addNativeStacks } from '../trace/native-stacks.js';
+import { addMarkedStacks, addNativeStacks } from '../trace/native-stacks.js';
 import { pythonVariables } from '../trace/python-stacks.js';
+import { sizeSignalOption } from '../trace/size-limit.js';
 import { SYNC_CALLS, stacksCommand } from '../trace/strace.js';
-import { parseCalls, pathOf, type SystemCall } from '../trace/system-calls.js';
+import { parseCalls, pathOf, type SystemCall, TICK_MS } from '../trace/system-calls.js';
 import type { Operation } from '../trace/traced-disk.js';
 import { Tracer } from '../trace/tracer.js';
 import { unreached, writingFunctionsOf } from '../trace/writing-functions.js';
@@ -31,6 +33,8 @@ import type { Symptom } from './verdict.js';
 
 /** A workload is killed after this many promises. */
 export const PROMISES_MAX = 1000;
+/** The promise of a command that prints nothing, and has exited with 0. */
+export const CLEAN_EXIT = 'exit 0';
 const POLL_MS = 5;
 /** Slows a workload down, so that a kill comes soon after the chosen promise. */
 const PROMISE_HOLD_MS = 10;
@@ -41,6 +45,18 @@ interface Job extends Pick<Script, 'idleMs' | 'killAfter'> {
   /** The words before the command line. Default: the tracer's. */
   readonly wrapper?: readonly string[];
   readonly hasErrors?: boolean;
+  /** Is added to NODE_OPTIONS. */
+  readonly nodeOption?: string | undefined;
+}
+
+/** Where a user's own command runs, which gets no arguments, and whose output means nothing. */
+export interface PlainPlace {
+  /** The data directory, and the path at which the command sees it. */
+  readonly root: string;
+  readonly seenAs: string;
+  readonly cwd: string;
+  /** The words before each command line. */
+  readonly prefix: readonly string[];
 }
 
 export class StoreSubject implements Subject {
@@ -54,6 +70,11 @@ export class StoreSubject implements Subject {
   /** The optional methods that a key-value store has turned out to have. */
   readonly methods = { del: false, batch: false, close: false };
   readonly seed: number;
+  /** Whether the workload is a command whose only promise is its clean exit. Undefined until the first recording. */
+  isSilent: boolean | undefined;
+  readonly #plain: PlainPlace | undefined;
+  /** Whether the latest recording has failed, and was denied io_uring or Linux AIO. */
+  #hasFailedDenied = false;
   readonly #cleanup: Cleanup;
   readonly #mark = newMark();
   readonly #root: string;
@@ -62,16 +83,18 @@ export class StoreSubject implements Subject {
   /** The digests of the scenes on which the check has passed. */
   readonly #passed = new Set<string>();
 
-  constructor(plan: SubjectPlan, folder: string, cleanup: Cleanup, seed: number) {
+  constructor(plan: SubjectPlan, folder: string, cleanup: Cleanup, seed: number, plain?: PlainPlace) {
     this.plan = plan;
     this.folder = realpathSync(folder);
     this.seed = seed;
     this.#cleanup = cleanup;
-    this.#root = join(this.folder, 'data');
-    this.#cwd = realpathSync(dirname(resolve(plan.file)));
+    this.#plain = plain;
+    if (plain) this.isSilent = true;
+    this.#root = plain?.root ?? join(this.folder, 'data');
+    this.#cwd = plain?.cwd ?? realpathSync(dirname(resolve(plan.file)));
     this.#said = new PromisePipe(join(this.folder, 'said'));
     cleanup.atEnd(() => this.#said.close());
-    mkdirSync(this.#root, 0o700);
+    if (!plain) mkdirSync(this.#root, 0o700);
     cleanup.atEnd(() => signalFamily('SIGKILL', this.#mark));
   }
 
@@ -85,12 +108,16 @@ export class StoreSubject implements Subject {
   }
 
   /** Traces the workload, or on a given scene the check, which is the store's recovery. */
-  async record(script: Script): Promise<Recording> {
-    const { scene = { images: [this.prepared], debt: NO_DEBT }, killAfter } = script;
+  async record(
+    script: Script,
+    nodeOption = script.injection?.limit && sizeSignalOption(this.folder),
+  ): Promise<Recording> {
+    const load = { ...this.load, writes: Math.min(this.load.writes, script.writesMax ?? Infinity) };
+    const { scene = { images: [this.prepared], debt: NO_DEBT, load }, killAfter } = script;
     const slowed = { calls: ['write', 'writev'], holdMs: PROMISE_HOLD_MS, paths: [this.#said.path] };
     const injection = killAfter === undefined ? script.injection : slowed;
-    const place = { node: 1, file: join(this.folder, 'trace'), root: this.#root, cwd: this.#cwd };
-    const paths = injection?.paths?.map((path) => resolve(this.#root, path));
+    const place = { node: 1, file: join(this.folder, 'trace'), root: this.#root, seenAs: this.#seenAs, cwd: this.#cwd };
+    const paths = injection?.paths?.map((path) => resolve(this.#seenAs, path));
     const tracer = new Tracer(
       place,
       injection && { ...injection, paths, hasOneThread: script.injection?.when !== undefined },
@@ -98,15 +125,23 @@ export class StoreSubject implements Subject {
     const [role, idleMs] = script.scene ? (['check', 0] as const) : (['workload', script.idleMs ?? 0] as const);
     const beganMs = Date.now();
     const hasErrors = injection !== undefined && injection.holdMs === undefined;
-    const symptom = await this.#run(role, { ...script, scene, tracer, idleMs, hasErrors });
+    const symptom = await this.#run(role, { ...script, scene, tracer, idleMs, hasErrors, nodeOption });
     const exitMs = Date.now() + 1;
     for (const method of ['del', 'batch', 'close'] as const) this.methods[method] ||= this.#hasNoted(method);
     const disk = await tracer.finish(script.disks?.[0] ?? scene.images[0]!);
     const ledger = new Ledger(graceOf(this.plan), scene.debt);
     this.#enter(ledger, disk.calls, beganMs, exitMs);
+    this.#hasFailedDenied = symptom !== undefined && disk.wasDenied;
+    // The last reading of the mapped files comes after the exit.
+    const readMs = Date.now() + 1;
+    if (role === 'workload') {
+      this.isSilent ??= Array.isArray(this.plan.store!.workload) && ledger.entries.size === 0;
+      if (this.isSilent && symptom === undefined && ledger.entries.size === 0)
+        ledger.add(`0 ${CLEAN_EXIT}`, beganMs).acknowledgedMs = readMs + TICK_MS;
+    }
     // Without `prepare`, the workload creates the store before its first promise. The key-value workload's first line is only its seed.
     const first = ledger.acknowledged[this.plan.store!.workload === undefined ? 1 : 0];
-    const isPrepared = this.plan.store!.prepare !== undefined;
+    const isPrepared = this.plan.store!.prepare !== undefined || this.#plain !== undefined;
     const createdMs = isPrepared ? undefined : first?.[1].acknowledgedMs;
     // Nothing syncs after a clean exit, so there is no need to wait until the last promise takes effect.
     const isClean = symptom === undefined && ledger.entries.size < (killAfter ?? PROMISES_MAX);
@@ -115,7 +150,7 @@ export class StoreSubject implements Subject {
       disks: [disk],
       ledger,
       readyMs: role === 'check' ? exitMs : (createdMs ?? beganMs),
-      endMs: isClean ? Date.now() + 1 + idleMs : exitMs,
+      endMs: isClean ? readMs + 1 + idleMs : this.isSilent ? readMs + 1 : exitMs,
       error: symptom && new RunError(symptom.kind, symptom.message),
       isRefused: this.#hasNoted('refused'),
       load: scene.load ?? this.load,
@@ -144,7 +179,7 @@ export class StoreSubject implements Subject {
   }
 
   /** Tries the check where its answer is known, right after the first recording. @throws VarveError INVALID_CONFIG */
-  async whyBlind({ ledger, error, endMs, whyIncomplete }: Recording): Promise<string | undefined> {
+  async whyBlind({ ledger, error, endMs, whyIncomplete, disks }: Recording): Promise<string | undefined> {
     if (error) throw this.mistake(`without any fault, ${error.message}`);
     const debt = ledger.debtAt(endMs, 'kill');
     const occasions = ['without any crash', 'when it runs a second time, as it will after a crash during recovery'];
@@ -158,8 +193,21 @@ export class StoreSubject implements Subject {
     if (times.length === 0) return 'the workload promised nothing';
     if (times.length > 1 && new Set(times).size === 1)
       return 'the workload printed all promises at once: flush each line';
+    // The check of a workload that has changed its files may accept the old state (lenient-check.ts).
+    if (this.plan.store!.workload !== undefined && disks[0]!.changes.length > 0) return undefined;
     if (await this.check({ images: [this.prepared], debt: ledger.debtAt(Number.MAX_VALUE, 'kill') })) return undefined;
     return 'the check passes even without anything that the workload wrote: it must compare the data directory with the promises';
+  }
+
+  /** Whether the latest recording has failed only because it was denied io_uring or Linux AIO. */
+  async needsDeniedCalls(): Promise<boolean> {
+    if (!this.#hasFailedDenied) return false;
+    const wrapper = ['strace', '-f', '-qq', '-o', '/dev/null', '-e', 'trace=none', '--'];
+    return (await this.#run('workload', { scene: { images: [this.prepared], debt: NO_DEBT }, wrapper })) === undefined;
+  }
+
+  get #seenAs(): string {
+    return this.#plain?.seenAs ?? this.#root;
   }
 
   /** The data directory as it is now; none if it is too large for an image. */
@@ -170,16 +218,26 @@ export class StoreSubject implements Subject {
   async addStacks({ script, disks }: Recording, operations: readonly Operation[]): Promise<void> {
     const calls = operations.flatMap(({ call }) => (call?.stack.length === 0 ? call : []));
     if (calls.length === 0) return;
-    const names = [...calls.map(({ name }) => name), 'access', 'faccessat'];
-    const second = await this.#traceStacks(script.scene, names, pythonVariables(this.folder));
     const { operations: all, temporaries, calls: first } = disks[0]!;
     const lasting = new Set(
       all.filter(({ path }) => !temporaries.has(path)).map(({ path }) => shapeOf(basename(path))),
     );
     // The temporary files of the second run have new names.
     const isTemporary = (path: string): boolean =>
-      temporaries.size > 0 && path.startsWith(`${this.#root}/`) && !lasting.has(shapeOf(basename(path)));
-    addNativeStacks(calls, first, second.calls, (path) => (isTemporary(path) ? 'tmp' : shapeOf(path)));
+      temporaries.size > 0 &&
+      (!isAbsolute(path) || path.startsWith(`${this.#seenAs}/`)) &&
+      !lasting.has(shapeOf(basename(path)));
+    const nameOf = (path: string): string => (isTemporary(path) ? 'tmp' : shapeOf(path));
+    if (this.#plain) {
+      // The command may be a Node.js program. It gets the marks only now, so that no verdict rests on a changed program.
+      const preload = `--import=${pathToFileURL(compiled('harness/target/marks-preload.js'))}`;
+      const marked = await this.record({ records: 0 }, preload);
+      addMarkedStacks(calls, first, marked.disks[0]!.calls, nameOf);
+      if (calls.some(({ stack }) => stack.length > 0)) return;
+    }
+    const names = [...calls.map(({ name }) => name), 'access', 'faccessat'];
+    const second = await this.#traceStacks(script.scene, names, pythonVariables(this.folder));
+    addNativeStacks(calls, first, second.calls, nameOf);
   }
 
   async unreachedFunctions(killed: Scene): Promise<{ names: string[]; symptom?: Symptom }> {
@@ -267,7 +325,9 @@ ${`${quote(reboot)} "$@"`.trim()} ${quote(words)} <"$image/input" 3>/dev/null 4>
         sinceMs = performance.now();
         if (role === 'workload' && this.#said.lines.length >= killAfter) end ??= 'enough';
       }
-      const limitMs = idleMs + (hasErrors && tracer!.hits > 0 ? REFUSAL_MS : this.plan.patienceMs);
+      // A silent command shows no progress until it exits.
+      const mayRefuse = hasErrors && tracer!.hits > 0 && !this.isSilent;
+      const limitMs = idleMs + (mayRefuse ? REFUSAL_MS : this.plan.patienceMs);
       if (performance.now() - sinceMs > limitMs || tracer?.isTooLarge) end ??= 'hangs';
       if (end) signalProcess(-child.pid!, 'SIGKILL');
     }, POLL_MS);
@@ -303,7 +363,7 @@ ${`${quote(reboot)} "$@"`.trim()} ${quote(words)} <"$image/input" 3>/dev/null 4>
   #symptomOf(role: StoreRole, exit: string | undefined): Symptom {
     const log = logTail(join(this.folder, 'log'));
     const told = (headline: string): string => [headline, ...(log === '' ? [] : quoted(log))].join('\n');
-    const name = role === 'prepare' ? role : `the ${role}`;
+    const name = role === 'prepare' ? role : `the ${this.#plain && role === 'workload' ? 'command' : role}`;
     const step = this.#steps().findLast((line) => !line.startsWith(NOTE_PREFIX));
     if (exit === undefined) {
       return {
@@ -327,7 +387,8 @@ ${`${quote(reboot)} "$@"`.trim()} ${quote(words)} <"$image/input" 3>/dev/null 4>
     const debt: Debt = scene?.debt ?? NO_DEBT;
     const owed = debt.owed.map(({ identity }) => lineOf(identity));
     const own = store![role];
-    if (Array.isArray(own)) return { words: [...own, this.#root, setting], input: [...owed, ''].join('\n') };
+    const added = this.#plain ? [] : [this.#root, setting];
+    if (Array.isArray(own)) return { words: [...own, ...added], input: [...owed, ''].join('\n') };
     // A workload that is a command promises text, and one that is a function promises JSON.
     const valueIn = (line: string): unknown => (Array.isArray(store!.workload) ? line : JSON.parse(line));
     const task: StoreTask = {
@@ -347,7 +408,7 @@ ${`${quote(reboot)} "$@"`.trim()} ${quote(words)} <"$image/input" 3>/dev/null 4>
   }
 
   #spawn(role: StoreRole, job: Job): ReturnType<Cleanup['spawn']> {
-    const { scene, tracer, wrapper = tracer?.command ?? [] } = job;
+    const { scene, tracer, wrapper = tracer?.command ?? [], nodeOption } = job;
     const command = this.#commandOf(role, job);
     writeFileSync(join(this.folder, 'input'), command.input);
     const input = openSync(join(this.folder, 'input'), 'r');
@@ -357,14 +418,17 @@ ${`${quote(reboot)} "$@"`.trim()} ${quote(words)} <"$image/input" 3>/dev/null 4>
     const complaint = openSync(join(this.folder, 'complaint'), 'w');
     const steps = openSync(join(this.folder, 'steps'), 'w');
     const words = [
-      'PYTHONUNBUFFERED=1',
+      // Python's caches of bytecode are not the command's data.
+      this.#plain ? 'PYTHONDONTWRITEBYTECODE=1' : 'PYTHONUNBUFFERED=1',
+      ...(nodeOption ? [`NODE_OPTIONS=${process.env['NODE_OPTIONS'] ?? ''} ${nodeOption}`] : []),
+      ...(this.#plain?.prefix ?? []),
       ...(scene?.hasRebooted ? rebootCommand(this.folder) : []),
       ...wrapper,
       ...command.words,
     ];
     const line: [string, string[]] = this.#mark === undefined ? ['env', words] : marked(this.#mark, 'env', words);
     const stdio = Array.isArray(this.plan.store![role])
-      ? [input, role === 'workload' ? said : log, log]
+      ? [input, role === 'workload' && !this.#plain ? said : log, log]
       : [input, log, log, said, complaint, steps];
     const child = this.#cleanup.spawn(...line, { cwd: this.#cwd, detached: true, stdio });
     for (const fd of [input, log, said, complaint, steps]) closeSync(fd);

@@ -46,6 +46,8 @@ export interface Scene {
   readonly favorite?: number | undefined;
   /** A node whose image is damaged, and which may refuse to work. */
   readonly damaged?: number;
+  /** The recording and the moment that the images come from. A saved image has none. */
+  readonly origin?: { readonly recording: Recording; readonly cutMs: number };
 }
 
 export interface Script {
@@ -65,6 +67,8 @@ export interface Script {
   readonly recordBytesMin?: number;
   /** How long the program is left alone after the load. */
   readonly idleMs?: number;
+  /** Ends a key-value load after this many writes, if it has more. */
+  readonly writesMax?: number;
   /** Kills a store after this many promises. The recording then has only what the store left. */
   readonly killAfter?: number;
 }
@@ -110,6 +114,8 @@ export interface Subject {
   unreachedFunctions?(killed: Scene): Promise<{ names: string[]; symptom?: Symptom | undefined }>;
   /** Saves a script beside a kept image, which runs the check on it and nothing else. @returns the command */
   keepCheck?(path: string, scene: Scene): string;
+  /** For a subject that `--image` cannot start, the report's line about a kept data directory. */
+  imageLine?(path: string): string;
 }
 
 /** Whether strace has made a call fail, after which the program may stop. */

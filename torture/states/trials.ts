@@ -47,6 +47,7 @@ export function sceneOf({ recording, state, majority, favorite, isKill = false }
     images: recording.disks.map((disk) => imageAfter(state, disk)),
     debt: recording.ledger.debtAt(state.cutMs, isKill ? 'kill' : 'power-cut'),
     load: recording.load,
+    origin: { recording, cutMs: state.cutMs },
     majority,
     favorite,
     hasRebooted: !isKill && recording.disks.some(({ readsBootId }) => readsBootId),
@@ -63,6 +64,7 @@ function placeOf({ recording, state, error }: Trial, losses: readonly Loss[]): s
 
 /** The site comes last, so that a name without one accepts the finding at every site. */
 function nameOf(trial: Trial, symptom: Symptom, losses: readonly Loss[]): string {
+  if (symptom.finding !== undefined) return symptom.finding;
   const { fault, isKill } = trial;
   const cause = [...new Set(losses.map(causeOf))].sort().slice(0, 3).join('+') || 'no-write';
   // The loss of unsynced writes has one name, whichever stage comes across it.
@@ -97,6 +99,9 @@ function evidenceOf(trial: Trial, symptom: Symptom, isSmallest: boolean): Eviden
   // The recording of a real kill has only what the program left.
   if (isKill && lastChangeOf(recording, state.cutMs) === undefined) return { scene, symptom, story, trial };
   if (after) story.push(...describeState(after.recording, after.state), restartLine(recording));
+  const { cause } = symptom;
+  if (cause && !error && (state.losses.length > 0 || cause !== lastChangeOf(recording, state.cutMs)))
+    story.push(`began    with the ${cause.text}`, ...stackLines(cause));
   story.push(...describeState(recording, state));
   if (!isSmallest) story.push('         a smaller loss may suffice');
   story.push(
@@ -210,7 +215,7 @@ export class Trials {
       this.#onProgress('looking for the stacks of a failure');
       await this.#subject.addStacks?.(
         error?.recording ?? recording,
-        error ? [error.write] : suspectsOf(recording, state),
+        error ? [error.write] : [...suspectsOf(recording, state), ...(symptom.cause ? [symptom.cause] : [])],
       );
     }
     const evidence = evidenceOf({ ...trial, state }, symptom, isSmallest);

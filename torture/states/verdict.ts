@@ -1,6 +1,7 @@
 /** Compares what a restarted broker serves with what it owes. It reports one anomaly, since the rest usually follow from that one. */
 import type { TargetPromises } from '../../harness/target/target.js';
 import type { Failure } from '../outcome/blame.js';
+import type { Change } from '../trace/traced-disk.js';
 import type { Served } from './clients.js';
 import type { Debt } from './ledger.js';
 
@@ -9,6 +10,10 @@ export interface Symptom extends Failure {
   readonly isLoss?: boolean;
   /** Whether a node shows it whose own files were not damaged, though those of another were. */
   readonly hasSpread?: boolean;
+  /** The name of its finding, if that is not made from the fault and the call site. */
+  readonly finding?: string;
+  /** The change that began the damage, if the check can tell. */
+  readonly cause?: Change | undefined;
 }
 
 const wrong = (message: string): Symptom => ({ kind: 'correctness', message });

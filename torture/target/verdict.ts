@@ -3,7 +3,10 @@ import { gravestExitCode } from '../../harness/exit-codes.js';
 import { headline, PASSED } from '../outcome/outcome.js';
 import type { TargetReport } from './options.js';
 
-export function verdictOf(report: TargetReport): { readonly exitCode: number; readonly line: string } {
+export function verdictOf(report: Pick<TargetReport, 'failure' | 'findings' | 'inconclusive' | 'concessions'>): {
+  readonly exitCode: number;
+  readonly line: string;
+} {
   const { failure, findings = [], inconclusive = [], concessions = [] } = report;
   const exitCode = gravestExitCode([failure?.kind, inconclusive.length > 0 ? 'inconclusive' : undefined]);
   if (failure !== undefined) return { exitCode, line: headline(failure.kind) };

@@ -43,6 +43,9 @@ export function isVolatile(path: string): boolean {
   return /\.pid$|-shm$/.test(path);
 }
 
+export const isWithin = (path: string, directory: string): boolean =>
+  `${path}/`.startsWith(directory === '/' ? directory : `${directory}/`);
+
 function entriesOf(root: string, directory = ''): [path: string, stats: Stats][] {
   return readdirSync(join(root, directory)).flatMap((name): [string, Stats][] => {
     const path = join(directory, name);

@@ -8,7 +8,7 @@ import { lstatSync, readlinkSync, statSync } from 'node:fs';
 import { basename, dirname, isAbsolute, join } from 'node:path';
 import { PAGE_BYTES } from '../images/disk-model.js';
 import { withBreaks } from './breaks.js';
-import { IMAGE_BYTES_MAX, type Image, type Inode, isVolatile } from './data-directory.js';
+import { IMAGE_BYTES_MAX, type Image, type Inode, isVolatile, isWithin } from './data-directory.js';
 import { FileContent } from './file-content.js';
 import { MappedFiles, type Reading } from './mapped-files.js';
 import { type OpenFile, Processes } from './processes.js';
@@ -16,7 +16,7 @@ import { BOOT_ID } from './reboot.js';
 import { destinationOf } from './size-limit.js';
 import { DENIED_CALLS, SYNC_CALLS } from './strace.js';
 import { bytesOf, numberOf, pathOf, type SystemCall, TICK_MS } from './system-calls.js';
-import type { Operation, TracedDisk } from './traced-disk.js';
+import type { Operation, TracedDisk, Writer } from './traced-disk.js';
 
 /** Calls that count from their start: before they return, other threads can see their effect, or close their descriptor. */
 const EARLY = /^(clone3?|v?fork|close|exit)$|sync/;
@@ -53,8 +53,6 @@ function offsetOf({ name, args }: SystemCall): number {
   return offsetAt === undefined ? -1 : numberOf(args.at(offsetAt));
 }
 
-const isWithin = (path: string, directory: string): boolean => `${path}/`.startsWith(`${directory}/`);
-
 const modeOf = ({ args }: SystemCall): number =>
   Number.parseInt(/(?:, |mode=)(0[0-7]{2,})/.exec(args.join(', '))?.[1] ?? '0', 8) & 0o7777;
 
@@ -66,14 +64,14 @@ export class Interpreter {
   readonly #mapped: MappedFiles;
   /** The paths of calls that a kill interrupted, which may or may not have taken effect. */
   readonly #uncertain: string[] = [];
-  /** The files outside the data directory that were opened for writing. */
-  readonly #writtenOutside = new Set<string>();
+  /** The descriptions through which a data file can still be written. */
+  readonly #writers = new Map<OpenFile, Writer>();
   /** The paths that were created exclusively and for their owner alone, as mkstemp and its like do it. */
   readonly #exclusive = new Set<string>();
 
   /** The files outside the data directory that are followed, once they have been created. */
   readonly #followed = new Map<string, Inode | undefined>();
-  /** The paths outside the data directory from which a file came in that was not followed. */
+  /** The paths outside the data directory from which a file was moved or copied in that was not followed. */
   readonly movedIn = new Set<string>();
 
   /**
@@ -106,6 +104,7 @@ export class Interpreter {
       else if (SYNC_CALLS.includes(name)) this.#sync(call);
       else if (result >= 0) this.#apply(call);
       else if (NO_SPACE.test(call.resultText) && (WRITES.test(name) || name === 'fallocate')) this.#refuse(call);
+      else if (/EXDEV/.test(call.resultText) && NAMES.test(name)) this.#noteCrossing(call);
       else if (Number.isNaN(result)) {
         const paths = [
           ...args.map((arg) => this.#inside(pathOf(arg))),
@@ -113,8 +112,23 @@ export class Interpreter {
         ];
         this.#uncertain.push(...paths.filter((path) => path !== undefined));
       }
+      if (/^(close|dup|exit)/.test(name)) this.#noteCloses(call);
     }
     this.#mapped.finish();
+  }
+
+  #noteCloses({ beginMs }: SystemCall): void {
+    for (const [file, writer] of this.#writers) {
+      if (this.#processes.isOpen(file)) continue;
+      writer.closedMs = beginMs;
+      this.#writers.delete(file);
+    }
+  }
+
+  #noteCrossing(call: SystemCall): void {
+    const [from, full] = this.#fullPaths(call);
+    const to = this.#inside(full!);
+    if (to !== undefined) this.#disk.crossings.push({ from: from!, to });
   }
 
   /** Takes those files of a reading that no call may have changed or moved meanwhile. */
@@ -141,7 +155,7 @@ export class Interpreter {
         disk.whyIncomplete ??= `the traced calls do not explain the content of ${path}`;
       }
       const target = left?.kind === 'symlink' && this.#resolve(this.#root, path, true);
-      if (target && [...this.#writtenOutside].some((one) => isWithin(one, target))) {
+      if (target && [...disk.writtenOutside].some((one) => isWithin(one, target))) {
         disk.whyIncomplete ??= `it writes through ${path}, a symbolic link that leaves the data directory`;
       }
     }
@@ -179,7 +193,7 @@ export class Interpreter {
         if (flags.includes('O_EXCL')) this.#disk.temporaries.add(full);
       } else if (inode && flags.includes('O_TRUNC')) this.#truncate(call, full, inode, 0);
     } else if (path === undefined) {
-      if (/O_WRONLY|O_RDWR/.test(flags) && !isVolatile(full)) this.#writtenOutside.add(full);
+      if (/O_WRONLY|O_RDWR/.test(flags) && !isVolatile(full)) this.#disk.writtenOutside.add(full);
     } else if (flags.includes('O_TMPFILE')) inode = this.#newInode(call, 'file');
     else if (inode === undefined && flags.includes('O_CREAT')) {
       inode = this.#newInode(call, 'file');
@@ -187,9 +201,12 @@ export class Interpreter {
       this.#disk.changeNames(operationOf(call, path, `creation of ${path}`), [path, inode]);
     } else if (inode?.kind === 'file' && flags.includes('O_TRUNC')) this.#truncate(call, path, inode, 0);
     const [isSynchronous, isAppending] = [/O_D?SYNC/.test(flags), flags.includes('O_APPEND')];
-    this.#processes
-      .threadOf(call)
-      .files.set(call.result, { opening: call, inode, isSynchronous, isAppending, position: 0 });
+    const file = { opening: call, inode, isSynchronous, isAppending, position: 0 };
+    this.#processes.threadOf(call).files.set(call.result, file);
+    if (inode?.kind !== 'file' || !/O_WRONLY|O_RDWR|O_CREAT/.test(flags)) return;
+    const writer = { inode, isAppending, openedMs: call.endMs, closedMs: Infinity };
+    this.#writers.set(file, writer);
+    this.#disk.writers.push(writer);
   }
 
   #write(call: SystemCall): void {
@@ -255,9 +272,10 @@ export class Interpreter {
     if (inode) return this.#disk.contentOf(inode);
     const path = pathOf(opening.resultText);
     const stats = statSync(path, { throwIfNoEntry: false });
-    return stats?.isFile() && stats.ctimeMs <= call.beginMs && stats.size <= IMAGE_BYTES_MAX
-      ? FileContent.load(path)
-      : undefined;
+    if (stats?.isFile() && stats.ctimeMs <= call.beginMs && stats.size <= IMAGE_BYTES_MAX)
+      return FileContent.load(path);
+    this.movedIn.add(path);
+    return undefined;
   }
 
   /** On XFS and Btrfs, cp shares the blocks of its source. */
@@ -333,6 +351,8 @@ export class Interpreter {
     const disk = this.#disk;
     const [path, inode] = this.#operand(call, args.at(-1)!.includes('AT_SYMLINK_FOLLOW'));
     const [, to] = this.#paths(call);
+    const [, destination] = this.#fullPaths(call);
+    if (destination !== undefined && !isWithin(destination, this.#root)) disk.writtenOutside.add(destination);
     if (to !== undefined && this.#exclusive.has(path!)) disk.temporaries.add(path!);
     if (path === undefined || inode === undefined) {
       if (to === undefined) return;

@@ -41,6 +41,17 @@ function commonFrames([stack = [], ...others]: readonly (readonly string[])[]): 
   return differs < 0 ? stack : stack.slice(0, differs);
 }
 
+/** Gives calls of the first run the stacks that the marks of call-marks.ts have given those of the second. */
+export function addMarkedStacks(
+  calls: readonly SystemCall[],
+  first: readonly SystemCall[],
+  second: readonly SystemCall[],
+  shapeOf: (path: string) => string,
+): void {
+  for (const call of calls)
+    call.stack = commonFrames(counterpartsOf(call, first, second, shapeOf).map(({ stack }) => stack));
+}
+
 /** Gives calls of the first run their stacks. @param shapeOf takes from a path what differs between runs */
 export function addNativeStacks(
   calls: readonly SystemCall[],

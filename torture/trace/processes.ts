@@ -46,6 +46,13 @@ export class Processes {
     return this.threadOf(call).files.get(numberOf(descriptor));
   }
 
+  /** Whether any process that has not ended has a descriptor of the file. */
+  isOpen(file: OpenFile): boolean {
+    return [...this.#threads.values()].some(
+      ({ files, process }) => process.endMs === Infinity && [...files.values()].includes(file),
+    );
+  }
+
   /** Follows a successful call that changes no file. */
   apply(call: SystemCall): void {
     const { name, args, result } = call;

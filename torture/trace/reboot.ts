@@ -9,12 +9,17 @@ import { join } from 'node:path';
 
 export const BOOT_ID = '/proc/sys/kernel/random/boot_id';
 
+/** Runs a command in a mount namespace of its own, in which it may mount. */
+export function unshareCommand(): string[] {
+  const asUser = process.getuid!() === 0 ? [] : ['--map-current-user', '--keep-caps'];
+  return ['unshare', ...asUser, '--mount'];
+}
+
 /** The words that precede the program's command line. */
 export function rebootCommand(folder: string): string[] {
   const file = join(folder, 'boot-id');
   writeFileSync(file, `${randomUUID()}\n`);
-  const asUser = process.getuid!() === 0 ? [] : ['--map-current-user', '--keep-caps'];
-  return ['unshare', ...asUser, '--mount', 'sh', '-c', `mount --bind "$0" ${BOOT_ID} && exec "$@"`, file];
+  return [...unshareCommand(), 'sh', '-c', `mount --bind "$0" ${BOOT_ID} && exec "$@"`, file];
 }
 
 export function whyNoReboot(folder: string): string | undefined {

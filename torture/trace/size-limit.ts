@@ -7,7 +7,8 @@
  * 3. strace holds the next write too. Meanwhile the limit is lifted, so the program can carry on.
  */
 import { spawnSync } from 'node:child_process';
-import { statSync } from 'node:fs';
+import { statSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { PAGE_BYTES } from '../images/disk-model.js';
 import { numberOf, pathOf, type SystemCall } from './system-calls.js';
 
@@ -29,8 +30,27 @@ export const limitFor = (position: number): number => position - (position % PAG
 
 export function isShortWrite({ name, args, result }: SystemCall): boolean {
   const lengths = name.includes('writev') ? (args.join().match(/(?<=iov_len=)\d+/g) ?? []) : [args[2]];
-  return result > 0 && result < lengths.map(Number).reduce((sum, length) => sum + length, 0);
+  return name.includes('write') && result > 0 && result < lengths.map(Number).reduce((sum, length) => sum + length, 0);
 }
+
+/**
+ * A write beyond the limit also sends SIGXFSZ, which a full disk does not. The program starts with that signal ignored, but common
+ * libraries of Node.js listen for it anyway, and then end the process. This code keeps it from them.
+ */
+export const IGNORE_SIZE_SIGNAL = `const { emit } = process;
+process.emit = function (name, ...args) { return name !== 'SIGXFSZ' && emit.call(this, name, ...args); };
+`;
+
+/** Writes that code into a folder. @returns the option that makes any Node.js load it */
+export function sizeSignalOption(folder: string): string {
+  const file = join(folder, 'size-signal.cjs');
+  writeFileSync(file, IGNORE_SIZE_SIGNAL);
+  return `--require ${JSON.stringify(file)}`;
+}
+
+/** Whether the signal has ended a process all the same, which then could not show what it does about an error. */
+export const isEndBySizeSignal = ({ name, args }: SystemCall): boolean =>
+  name === 'exit' && args.join().includes('SIGXFSZ');
 
 /** The descriptor that a write or a copy stores to. */
 export const destinationOf = ({ name, args }: SystemCall): string | undefined =>

@@ -74,6 +74,15 @@ export interface RefusedWrite {
   readonly bytes: Buffer;
 }
 
+/** The time for which a file was open for writing, through one description and its duplicates. */
+export interface Writer {
+  readonly inode: Inode;
+  readonly isAppending: boolean;
+  readonly openedMs: number;
+  /** Infinity if the trace ends first. */
+  closedMs: number;
+}
+
 export function overlaps({ data }: Change, [start, end]: Range): boolean {
   return data?.do === 'write' && data.position < end && data.position + data.length > start;
 }
@@ -106,6 +115,11 @@ export class TracedDisk {
   readonly writes: { readonly call: SystemCall; readonly path: string }[] = [];
   /** The writes that failed, or stored only a part. */
   readonly refused: RefusedWrite[] = [];
+  readonly writers: Writer[] = [];
+  /** The paths outside the data directory that were opened for writing, or given to a file. */
+  readonly writtenOutside = new Set<string>();
+  /** The renames and links into the data directory that failed, since their source is on another mount. */
+  readonly crossings: { readonly from: string; readonly to: string }[] = [];
   /** What a node of a failover had to do from each time on; no name for its ordinary work. */
   readonly phases: { readonly name: string | undefined; readonly fromMs: number }[] = [];
   /** The paths that were created as mkstemp does it, and then renamed or linked. */

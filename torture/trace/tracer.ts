@@ -40,6 +40,8 @@ export interface TracePlace {
   /** The real paths of the data directory and of the working directory. */
   readonly root: string;
   readonly cwd: string;
+  /** The path at which the program sees the data directory, if that is another. */
+  readonly seenAs?: string;
 }
 
 export class Tracer {
@@ -104,7 +106,7 @@ export class Tracer {
    * @throws RunError of the kind `tool`
    */
   async finish(base: Image | TracedDisk): Promise<TracedDisk> {
-    const { node, file, root, cwd } = this.#place;
+    const { node, file, root, cwd, seenAs = root } = this.#place;
     this.stop();
     this.#scan();
     this.#read();
@@ -117,16 +119,16 @@ export class Tracer {
     const left = why === undefined ? readImage(root) : new Map();
     const diskOn = (image: Image | TracedDisk): TracedDisk => {
       const disk = image instanceof TracedDisk ? image : new TracedDisk(node, image);
-      return Object.assign(disk, { whyIncomplete: why, calls, root });
+      return Object.assign(disk, { whyIncomplete: why, calls, root: seenAs });
     };
     if (this.#isFiltered) return diskOn(base instanceof TracedDisk ? base : left);
     let disk = diskOn(base);
-    let interpreter = new Interpreter(disk, root, cwd);
+    let interpreter = new Interpreter(disk, seenAs, cwd);
     await interpreter.run(calls, this.#readings);
     // Only its rename shows that a file outside the data directory matters, so a second pass follows it from its creation.
     if (interpreter.movedIn.size > 0 && !(base instanceof TracedDisk)) {
       disk = diskOn(base);
-      interpreter = new Interpreter(disk, root, cwd, interpreter.movedIn);
+      interpreter = new Interpreter(disk, seenAs, cwd, interpreter.movedIn);
       await interpreter.run(calls, this.#readings);
     }
     if (disk.readsBootId) disk.whyIncomplete ??= whyNoReboot(dirname(file));
@@ -154,7 +156,7 @@ export class Tracer {
         }
         if (tooLarge && limit) this.#whileHeld(() => limit.lift());
         if (sync) hasSynced = true;
-        if (!this.#isFiltered && path.startsWith(`${this.#place.root}/`) && !isVolatile(path))
+        if (!this.#isFiltered && path.startsWith(`${this.#place.seenAs ?? this.#place.root}/`) && !isVolatile(path))
           this.#names.add(basename(path));
         if (from && this.#names.has(basename(`${bytesOf([from])}`))) this.#names.add(basename(`${bytesOf([to!])}`));
       }

@@ -91,7 +91,7 @@ test('an accepted finding hides no other, and each has an image that fails again
 
 test.for([
   ['echo 1 >a; echo a', 'true', /the check passes even without.*INCONCLUSIVE/s],
-  ['echo 1 >a', undefined, /promised nothing.*INCONCLUSIVE/s],
+  ['echo 1 >a', 'true', /each file that was written is empty.*INCONCLUSIVE/s],
   ['echo 1 >a; printf "a\\na\\n"', undefined, /all promises at once.*INCONCLUSIVE/s],
   ['ln -s ../a b; echo 1 >b; echo b', undefined, /through b, a symbolic link that leaves.*INCONCLUSIVE/s],
   ['echo oops >&2; exit 3', undefined, /without any fault, the workload fails \(code 3\).*oops/s],
@@ -99,6 +99,27 @@ test.for([
   ['echo a', 'mkdir e', /when it runs a second time/],
 ] as const)('the workload "%s" with the check "%s" neither passes nor is accused', async ([workload, check, text]) => {
   expect(await verdictOf(scripts(workload, check))).toMatch(text);
+});
+
+test.for([
+  ['echo 1 >d/a', { flush: 'none' }, /FAILED.*after the truncation of d\/a/s],
+  ['echo 1 >new; sync new; mv new d/a', { flush: 'none' }, /^passed/],
+  ['echo 1 >new; sync new; mv new d/a', {}, /passes even without anything.*INCONCLUSIVE/s],
+] as const)(
+  'the silent "%s" with %j is explored by a check that accepts the old state',
+  async ([save, promises, verdict]) => {
+    const sh = (script: string) => ['sh', '-ec', `cd $0; ${script}`];
+    const roles = { prepare: sh('mkdir d; echo 0 >d/a'), workload: sh(save), check: sh('test -s d/a') };
+    expect(await verdictOf(moduleOf({ settings: { default: promises }, ...roles }), { states: 10 })).toMatch(verdict);
+  },
+);
+
+test('a store that needs io_uring is told so', async ({ skip }) => {
+  const setUp = 'import ctypes, sys; sys.exit(ctypes.CDLL(None).syscall(425, 1, ctypes.create_string_buffer(120)) < 0)';
+  skip(spawnSync('python3', ['-c', setUp]).status !== 0, 'needs python3 and io_uring');
+  expect(await verdictOf(scripts(`python3 -c '${setUp}'; echo 1 >a; echo a`))).toMatch(
+    /without io_uring.*INCONCLUSIVE/s,
+  );
 });
 
 test("the guide's own workload fails as it says", async () => {
