@@ -3,6 +3,9 @@
  * harness/target/key-value-check.ts.
  */
 
+import { IGNORE_SIZE_SIGNAL } from '../trace/size-limit.js';
+import { DENIAL, DENIED_CALLS } from '../trace/strace.js';
+
 /** reproduce.py. It needs only Python 3's standard library. */
 export const SCRIPT = `#!/usr/bin/env python3
 """Shows a failure of a store by running only the store's own command, which scenario.json names.
@@ -11,21 +14,28 @@ export const SCRIPT = `#!/usr/bin/env python3
   reproduce.py recovery    starts on the disk that the first crash left, writes, crashes again, and reads. Tests a fix to recovery.
   reproduce.py last-disk   does the same on the disk that the last crash left.
 
-A crash is kill -9. With --power-cut, as root, the store runs on a loop device with ext4, and keeps only what has reached that device.
+It first runs the store without any fault, as a control. That needs the store's command and its libraries.
+A crash is kill -9, which with strace strikes at the recorded call.
+With --power-cut, as root, the store runs on a loop device with ext4, and keeps only what has reached that device.
 STORE names the directory in which the command runs, if this folder has moved. The saved disks are never changed.
 Exit code: 0 if the store keeps what it owes, 1 if it does not, 2 if this script cannot tell.
 """
-import itertools, json, os, queue, resource, shutil, signal, subprocess, sys, tempfile, threading, time, uuid
+import itertools, json, os, queue, re, resource, shutil, signal, subprocess, sys, tempfile, threading, time, uuid
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 with open(os.path.join(HERE, 'scenario.json')) as file: S = json.load(file)
 CWD = os.environ.get('STORE') or os.path.join(HERE, S['directory'])
 MODE, *FLAGS = sys.argv[1:] or S['default']
 CUTS_POWER = '--power-cut' in FLAGS
+# While the script waits for the recorded call, the load may go on for this many more writes than in the recording.
+SPARE_WRITES = 15
+PROMISES_MAX = 1000
 running = []
 
 class Failed(Exception): pass
 class Ended(Failed): pass
+class Missed(Exception): pass
+class Late(Exception): pass
 
 def run(*words): subprocess.run(words, check=True, stdout=subprocess.DEVNULL)
 
@@ -53,15 +63,16 @@ class Disk:
         os.replace(self.image + '.cut', self.image)
         self.boot()
 
-    def start(self, role, wrapper=()):
+    def start(self, role, wrapper=(), size_limit=None):
         words = [word.replace('{folder}', HERE).replace('{data}', self.data) for word in [*wrapper, *S['commands'][role]]]
         if S['readsBootId']:
             as_user = ['--map-current-user', '--keep-caps'] if os.getuid() else []
             bind = 'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"'
             words = ['unshare', *as_user, '--mount', 'sh', '-c', bind, self.boot_id, *words]
+        limit = None if size_limit is None else lambda: resource.setrlimit(resource.RLIMIT_FSIZE, (size_limit, size_limit))
         # Python ignores SIGXFSZ, and so must the store: a full disk sends no signal.
         running.append(subprocess.Popen([*words, self.data, S['setting']], cwd=CWD, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-            text=True, restore_signals=False, start_new_session=True, env={**os.environ, 'PYTHONUNBUFFERED': '1'}))
+            text=True, preexec_fn=limit, restore_signals=False, start_new_session=True, env={**os.environ, 'PYTHONUNBUFFERED': '1'}))
         return running[-1]
 
 def kill_all():
@@ -71,9 +82,47 @@ def kill_all():
         except ProcessLookupError: pass
         process.wait()
 
+class Trap:
+    """Has strace hold each call of the recorded kind for a moment, and kills the store while the recorded one is held."""
+    def __init__(self, disk, hold_seconds):
+        call = S['crashCall']
+        self.path, self.call, self.is_over = os.path.join(os.path.dirname(disk.mount), 'trace'), None, False
+        pattern = call['pattern'].replace('{data}', re.escape(disk.data))
+        self.expression = re.compile(r'^(\\d+) +%s\\(.*%s' % (call['name'], pattern), re.M)
+        self.wrapper = ['strace', '-f', '--seccomp-bpf', '-qq', '-y', '-s', '0', '-A', '-o', self.path,
+            '-e', 'trace=%s,${DENIED_CALLS.map((name) => `?${name}`).join()}' % call['name'], '-e', '${DENIAL}',
+            '-e', 'inject=%s:delay_enter=%d' % (call['name'], hold_seconds * 1e6)]
+        open(self.path, 'w').close()
+        self.watcher = threading.Thread(target=self.watch, daemon=True)
+        self.watcher.start()
+
+    def watch(self):
+        text, position, count = '', 0, 0
+        with open(self.path, errors='replace') as file:
+            while not self.is_over:
+                text += file.read()
+                for match in self.expression.finditer(text, position):
+                    position, count = match.end(), count + 1
+                    if count < S['crashCall']['nth']: continue
+                    self.call = match
+                    for process in list(running):
+                        if process.returncode is None: os.killpg(process.pid, signal.SIGKILL)
+                    return
+                time.sleep(0.001)
+
+    def confirm(self):
+        self.is_over = True
+        self.watcher.join()
+        if self.call is None: raise Missed()
+        with open(self.path, errors='replace') as file: rest = file.read()[self.call.start():]
+        if re.search(r'^%s .*\\) += -?\\d' % self.call[1], rest, re.M): raise Late()
+        print('killed at the', S['crashCall']['text'])
+
+def grace_seconds(): return S['graceSeconds']['power-cut' if CUTS_POWER else 'kill']
+
 def await_promises():
     """Waits until the setting owes what it has acknowledged. Returns whether it ever does."""
-    seconds = S['graceSeconds']['power-cut' if CUTS_POWER else 'kill']
+    seconds = grace_seconds()
     time.sleep(seconds or 0)
     return seconds is not None
 
@@ -135,18 +184,18 @@ def expect(store, keys, allowed, is_ordered=True):
 def read_rounds():
     with open(os.path.join(HERE, 'requests.jsonl')) as file: return [json.loads(line) for line in file]
 
-def send_writes(disk):
+def send_writes(disk, trap=None):
     rounds, sent, acknowledged, failed = read_rounds(), [], set(), set()
     limit = S.get('sizeLimit')
-    try: store = Store(disk, S['wrapper'])
-    except Ended as failure: raise RuntimeError('before any write, %s' % failure)
+    wrapper, store = trap.wrapper if trap else S['wrapper'], None
     def limit_files(size): resource.prlimit(store.process.pid, resource.RLIMIT_FSIZE, (size, resource.RLIM_INFINITY))
     try:
+        store = Store(disk, wrapper)
         for writes in rounds:
-            if writes[0]['id'] > S['lastWrite']: break
+            if writes[0]['id'] > S['lastWrite'] + (SPARE_WRITES if trap else 0): break
             if writes[0]['id'] == S.get('reopenBefore') and not failed and not S['hasError']:
                 store.close()
-                store = Store(disk, S['wrapper'])
+                store = Store(disk, wrapper)
             is_limited = limit and any(write['id'] == limit['write'] for write in writes)
             if is_limited: limit_files(limit['bytes'])
             sent.append(writes)
@@ -160,9 +209,13 @@ def send_writes(disk):
                     (acknowledged if reply.get('error') is None else failed).add(reply['id'])
             if is_limited: limit_files(resource.RLIM_INFINITY)
             if len(failed) >= 4: break
-    except (Ended, ProcessLookupError):
-        # A store may stop at an error of its disk.
-        if not S['hasError']: raise
+        if trap and S['canClose']: store.close()
+    except (Failed, ProcessLookupError, BrokenPipeError) as failure:
+        if not (trap and trap.call):
+            if store is None: raise RuntimeError('before any write, %s' % failure)
+            # A store may stop at an error of its disk.
+            if not S['hasError']: raise
+    if trap: trap.confirm()
     print('writes acknowledged: %d; failed: %s' % (len(acknowledged), sorted(failed) or 'none'))
     owed = acknowledged if await_promises() else set()
     disk.crash()
@@ -190,31 +243,74 @@ def run_check(disk, promises):
     except subprocess.TimeoutExpired: raise Failed('the check hangs')
     if check.returncode != 0: raise Failed('the check fails (exit code %d)' % check.returncode)
 
-def run_workload(disk):
-    workload = disk.start('workload', S['wrapper'])
+def take_promises(workload, count):
     workload.stdin.close()
     timer = threading.Timer(S['patienceSeconds'], kill_all)
     timer.daemon = True
     timer.start()
-    promises = list(itertools.islice(workload.stdout, S['lastWrite']))
-    is_owed = await_promises()
+    promises = [line for line in itertools.islice(workload.stdout, count) if line.endswith('\\n')]
+    if 'exitPromise' in S and count > 0 and workload.wait() == 0: promises = [S['exitPromise']]
     timer.cancel()
+    return promises
+
+def run_workload(disk, trap=None):
+    workload = disk.start('workload', trap.wrapper if trap else S['wrapper'], S.get('sizeLimit', {}).get('bytes'))
+    promises = take_promises(workload, S['lastWrite'] + (SPARE_WRITES if trap else 0))
+    if trap: trap.confirm()
+    is_owed = await_promises()
     disk.crash()
     run_check(disk, promises if is_owed else [])
 
-def main(folder):
-    saved = S['disks'][MODE]
-    disk = Disk(folder, saved['path'])
+def recheck(disk, saved):
+    run_check(disk, saved['promises'])
+    disk.crash()
+    run_check(disk, saved['promises'])
+
+def control(disk):
     try:
-        if 'open' in S['commands']: send_writes(disk) if MODE == 'writes' else recover(disk, saved)
-        elif MODE == 'writes': run_workload(disk)
-        else:
-            run_check(disk, saved['promises'])
-            disk.crash()
-            run_check(disk, saved['promises'])
+        if 'open' in S['commands']:
+            store, (key, value) = Store(disk), next(iter(S['probes'].items()))
+            store.call({'type': 'put', 'key': key, 'value': value})
+            return expect(store, [key], [{key: value}])
+        workload = disk.start('workload')
+        promises = take_promises(workload, PROMISES_MAX)
+        has_ended = len(promises) < PROMISES_MAX
+        if has_ended and workload.wait() != 0: raise Failed('the workload fails (exit code %d)' % workload.returncode)
+        kill_all()
+        run_check(disk, promises if has_ended else [])
+    except Failed as failure: raise RuntimeError('the control fails too, without any fault: %s' % failure)
+
+def on_disk(mode, test):
+    disk = Disk(tempfile.mkdtemp(dir=folder), S['disks'][mode]['path'])
+    try: test(disk)
     finally:
         kill_all()
         if CUTS_POWER: run('umount', '--lazy', disk.mount)
+
+def crash_at_call(load):
+    """Returns whether the load has met the recorded call."""
+    call = S.get('crashCall')
+    # A store with an injected error, or with time to keep its promises, is killed after a promise.
+    if call is None or S['hasError'] or S['wrapper'] or grace_seconds(): return False
+    if shutil.which('strace') is None:
+        print('strace is missing, so the store is killed after a promise, and not at the %s' % call['text'])
+        return False
+    for factor in 1, 4, 16:
+        try:
+            on_disk('writes', lambda disk: load(disk, Trap(disk, factor * min(0.1, max(0.01, 2 / call['total'])))))
+            return True
+        except Late: pass
+        except Missed:
+            print('the %s does not come, as if a fix has removed that call, so the store is killed after a promise' % call['text'])
+            return False
+    raise RuntimeError('this machine is too busy to kill the store at the %s' % call['text'])
+
+def main():
+    on_disk('writes', control)
+    is_key_value = 'open' in S['commands']
+    load = send_writes if is_key_value else run_workload
+    if MODE != 'writes': on_disk(MODE, lambda disk: (recover if is_key_value else recheck)(disk, S['disks'][MODE]))
+    elif not crash_at_call(load): on_disk(MODE, load)
 
 if MODE not in S['disks'] or set(FLAGS) - {'--power-cut'} or (CUTS_POWER and os.getuid() != 0):
     print(__doc__, file=sys.stderr)
@@ -224,13 +320,13 @@ if CUTS_POWER and 'HAS_OWN_MOUNTS' not in os.environ:
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(2))
 folder = os.path.realpath(tempfile.mkdtemp())
 try:
-    main(folder)
+    main()
     print('passed')
 except Failed as failure:
     print('FAILED:', failure)
     sys.exit(1)
 except Exception as error:
-    print('cannot tell:', repr(error), file=sys.stderr)
+    print('cannot tell:', error if isinstance(error, RuntimeError) else repr(error), file=sys.stderr)
     sys.exit(2)
 finally:
     shutil.rmtree(folder, ignore_errors=True)
@@ -242,6 +338,8 @@ import { readFileSync, writeSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { pathToFileURL } from 'node:url';
 
+// A limit on the size of files sends a signal, which a full disk does not.
+${IGNORE_SIZE_SIGNAL}
 const [file, role, format, data, setting] = process.argv.slice(2);
 console.log = console.info = console.error;
 const target = (await import(pathToFileURL(file))).default;

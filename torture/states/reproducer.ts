@@ -15,10 +15,11 @@ import { quoted } from '../outcome/outcome.js';
 import { writeImage } from '../trace/data-directory.js';
 import { limitFor } from '../trace/size-limit.js';
 import { DENIAL, expressionOf } from '../trace/strace.js';
+import { crashCallOf } from './crash-call.js';
 import { type Evidence, FIRST_CRASH } from './kept-image.js';
 import { type Debt, graceOf, lineOf } from './ledger.js';
 import { MODULE_SERVER, SCRIPT } from './reproducer-script.js';
-import type { StoreSubject } from './store-subject.js';
+import { CLEAN_EXIT, type StoreSubject } from './store-subject.js';
 import { hasFailedCall } from './subject.js';
 import type { Trial } from './trials.js';
 
@@ -106,6 +107,8 @@ function scenarioOf(path: string, store: StoreSubject, trial: Trial, { scene, ea
     // A key-value store's first promise is the seed. If the load ended early, the write that it ended in is sent too.
     lastWrite: isKeyValue && !(hasRunOut && first.recording.error) ? promises - 1 : promises,
     ...faultOf(first),
+    crashCall: crashCallOf(disks[0]!, first.state.cutMs),
+    ...(store.isSilent && { exitPromise: `${CLEAN_EXIT}\n` }),
     ...(isKeyValue && {
       keys: KEYS,
       isOrdered: plan.promises.ordered ?? true,

@@ -93,6 +93,30 @@ test.concurrent.for(Object.keys(BUGS))(
   },
 );
 
+test('the script kills at the recorded call, says when a fix has removed that, and cannot tell without its control', async ({
+  skip,
+}) => {
+  skip(findProgram('python3') === undefined, 'needs python3');
+  const IN_PLACE = "fs.writeFileSync(data + '/a', '1');";
+  const file = moduleOf(`import fs from 'node:fs';
+    export default {
+      settings: { default: { flush: 'none' } },
+      prepare: ({ data }) => fs.writeFileSync(data + '/a', '0'),
+      workload({ data, promise }) { ${IN_PLACE} promise(1); },
+      check: ({ data, promised }) => fs.readFileSync(data + '/a', 'utf8') >= \`\${promised.length}\`,
+    };`);
+  const script = /^script +python3 (.*)\n.*tests any fix/m.exec(await verdictOf(file))![1]!;
+  const run = () => spawnSync('python3', [script], { encoding: 'utf8' });
+  expect(run()).toMatchObject({
+    status: 1,
+    stdout: expect.stringContaining('killed at the write of 1 bytes at 0 to a'),
+  });
+  edit(file, IN_PLACE, "fs.writeFileSync(data + '/new', '1'); fs.renameSync(data + '/new', data + '/a');");
+  expect(run()).toMatchObject({ status: 0, stdout: expect.stringContaining('a fix has removed that call') });
+  edit(file, "'node:fs'", "'not-installed'");
+  expect(run()).toMatchObject({ status: 2, stderr: expect.stringContaining('cannot tell: the control fails') });
+});
+
 test('the image of a failure after two crashes fails before the fix and passes after it', async () => {
   const file = keepsTornTail();
   const image = /^image .*--image (.*)/m.exec(await verdictOf(file, { states: 6 }))![1]!;
