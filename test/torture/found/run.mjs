@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { cpSync, mkdirSync, mkdtempSync, rmSync, statSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -133,6 +133,28 @@ const LOSSES = {
     assert.equal(run('target/debug/witness', 'write').trim(), 'the batch fails; the later write is acknowledged');
     assert.equal(run('target/debug/witness', 'read').trim(), 'the later write is lost');
     return 'a write that was acknowledged after a failed batch is lost';
+  },
+
+  // The commit that fills a memtable is logged in that one's file, but applied to the next. The flush then deletes the file.
+  async surrealkv() {
+    copySources('surrealkv');
+    run('cargo', 'build');
+    assert.equal(spawnSync('target/debug/witness', ['write']).signal, 'SIGKILL');
+    const lost = Number(run('target/debug/witness', 'read'));
+    assert(lost > 0);
+    return `a kill loses ${lost} of 30 commits that were synced`;
+  },
+
+  // The count that its one write returns is ignored, so the cut file is synced and renamed.
+  async 'write-file-atomic'() {
+    const writeFile = install('write-file-atomic@7.0.1')('write-file-atomic');
+    await writeFile('data', 'old');
+    // The library ends the process at this signal unless another listener has it. A full disk sends none.
+    process.on('SIGXFSZ', () => {});
+    limitFiles(process.pid, 4096);
+    await writeFile('data', 'x'.repeat(10_000)).finally(() => limitFiles(process.pid, 'unlimited'));
+    assert.equal(statSync('data').size, 4096);
+    return 'a save of 10,000 bytes is acknowledged, and leaves 4,096';
   },
 
   async h2() {
