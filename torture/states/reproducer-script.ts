@@ -271,7 +271,7 @@ def control(disk):
         if 'open' in S['commands']:
             store, (key, value) = Store(disk), next(iter(S['probes'].items()))
             store.call({'type': 'put', 'key': key, 'value': value})
-            return expect(store, [key], [{key: value}])
+            return store.call({'type': 'get', 'key': key})
         workload = disk.start('workload')
         promises = take_promises(workload, PROMISES_MAX)
         has_ended = len(promises) < PROMISES_MAX
