@@ -20,8 +20,8 @@ const CLIENT_PACKAGE = '@aws-sdk/client-s3@3.1194';
 /** More than a node uses. With the client's default of 50, a request could time out while it waits for a connection. */
 const MAX_SOCKETS = 512;
 export const CONNECT_TIMEOUT_MS = 5000;
-/** Until a request has succeeded, the URL or the credentials may simply be wrong, so those failures are repeated only this long. */
-const FIRST_CONTACT_MS = 1000;
+/** Until a request has succeeded, the URL or the credentials may simply be wrong, so those failures count as final after this much. */
+const FIRST_CONTACT = { attempts: 3, ms: 1000 };
 const PIECE_BYTES = 64 * 1024;
 
 export interface S3Address {
@@ -70,6 +70,7 @@ export class S3Client {
     const beganAt = systemEnvironment.monotonic();
     // The time in which bytes move is no outage. One attempt on a slow link would otherwise use up the time for all repeats.
     let transferMs = 0;
+    let failures = 0;
     const outageMs = (): number => systemEnvironment.monotonic() - beganAt - transferMs;
     const attempt = (): Promise<T> => {
       let movedAt = systemEnvironment.monotonic();
@@ -88,7 +89,9 @@ export class S3Client {
     };
     const when = (error: VarveError): boolean => {
       if (!(error instanceof S3Error) || error.kind === 'refused') return false;
-      if (error.kind !== 'busy' && !this.#hasSucceeded && outageMs() > FIRST_CONTACT_MS) return false;
+      failures++;
+      const mayBeMisconfigured = error.kind !== 'busy' && !this.#hasSucceeded;
+      if (mayBeMisconfigured && failures >= FIRST_CONTACT.attempts && outageMs() > FIRST_CONTACT.ms) return false;
       options.onRepeat?.(error);
       return true;
     };

@@ -24,6 +24,8 @@ export class MockS3 {
   readonly undeletable = new Set<string>();
   /** The storage classes other than STANDARD, by key. */
   readonly classes = new Map<string, string>();
+  /** Called when a request's head arrives, before its body. */
+  onHead: (request: IncomingMessage) => unknown = () => {};
   /** Awaited for each piece of an upload or a download. */
   carry: (bytes: number) => unknown = () => {};
   /** A hook that returns true if it has handled the request. `serve` sends the normal response. */
@@ -42,6 +44,7 @@ export class MockS3 {
     vi.stubEnv('AWS_SESSION_TOKEN', TOKEN);
     const mock = new MockS3();
     const server = createServer({ requestTimeout: 0 }, async (request, response) => {
+      mock.onHead(request);
       const pieces = request.map(async (piece) => {
         await mock.carry(piece.length);
         return piece;

@@ -64,8 +64,12 @@ const RENEWED_CREDENTIALS: Condition = {
     };
     renew();
     let served = 0;
-    intercept(mock, ({ headers }, response) => {
-      if (!headers.authorization!.includes(`=KEY${generation}/`)) return refuse(response, 400, 'ExpiredToken');
+    // Keys that expire during an upload do not fail it.
+    const authenticated = new WeakSet<IncomingMessage>();
+    mock.onHead = (request) =>
+      request.headers.authorization!.includes(`=KEY${generation}/`) && authenticated.add(request);
+    intercept(mock, (request, response) => {
+      if (!authenticated.has(request)) return refuse(response, 400, 'ExpiredToken');
       if (++served % 5 === 0) renew();
       return false;
     });

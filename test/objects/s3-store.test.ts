@@ -79,6 +79,20 @@ describe('a store on S3', () => {
     expect(requests()).toBe(count);
   });
 
+  test('keys that were never accepted get three attempts, and others the whole minute', async () => {
+    const { mock, store } = await start();
+    let isAccepted = false;
+    mock.intercept = (_, response) => !isAccepted && refuse(response, 403, 'InvalidAccessKeyId');
+    const requests = takeMs(mock, 13_000);
+    await expect(store.get('a')).rejects.toMatchObject(failure('InvalidAccessKeyId'));
+    expect(requests()).toBe(3);
+    isAccepted = true;
+    await store.put('a', text('1'));
+    isAccepted = false;
+    await expect(store.get('a')).rejects.toMatchObject(failure('InvalidAccessKeyId'));
+    expect(requests()).toBeGreaterThan(3 + 1 + 3);
+  });
+
   test('the time in which bytes arrived does not count as an outage', async () => {
     const { mock, store } = await start();
     await store.put('a', text('whole'));
