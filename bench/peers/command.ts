@@ -84,7 +84,11 @@ export function peersCommand(): Command {
     .option('--size <list>', 'bytes of a record', '100,1k')
     .option('--rounds <n>', 'times each row is measured; 3 for a sustained load', '5')
     .option('--seconds <s>', 'length of one measurement; 60 for a sustained load', '1')
-    .option('--warmup <s>', "before each measurement; also scales each system's first warm-up", '0.5')
+    .option(
+      '--warmup <s>',
+      "before each measurement; also scales each system's first warm-up, which lasts until it is stable",
+      '0.5',
+    )
     .option('--producers <n>', 'connections of the one client process', '1')
     .option('--window <n>', 'records in flight per producer', '1000')
     .option('--seed <n>', 'seed for record ids', '1')

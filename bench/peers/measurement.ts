@@ -13,8 +13,6 @@ import type { Timing } from '../round/rounds.js';
 import type { EmptyLog, RunningLoad, Subject } from './peer.js';
 import type { Figures, PeersPlan } from './result.js';
 
-/** A topic is written for no longer than this, so that a warm-up does not fill the disk. */
-const SLICE_SECONDS = 4;
 /** How long to wait for acknowledged records to be counted as stored. Some systems update their count only periodically. */
 const STORED_MS = 20_000;
 const STORED_POLL_MS = 20;
@@ -86,16 +84,4 @@ export async function untilStored({ name }: Subject, log: EmptyLog, acknowledged
     }
     await delay(STORED_POLL_MS);
   }
-}
-
-/** Runs the loads in turn for `seconds` in all, so that none is measured while its code is still being compiled. */
-export async function warmUp<T>(
-  seconds: number,
-  loads: readonly T[],
-  run: (load: T, timing: Timing) => Promise<unknown>,
-  sliceSeconds: number = SLICE_SECONDS,
-): Promise<void> {
-  const slices = loads.length * Math.ceil(seconds / loads.length / sliceSeconds);
-  for (let i = 0; i < slices; i += 1)
-    await run(loads[i % loads.length]!, { warmUpSeconds: 0, seconds: seconds / slices });
 }

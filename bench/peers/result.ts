@@ -3,6 +3,7 @@ import type { Environment, LatencyMs } from '../result/result.js';
 import { comparePairs, median, type PairComparison, type Spread, spread } from '../../harness/statistics.js';
 import type { Contender, MissingPeer, TailFigures } from './peer.js';
 import type { SyncCheck } from './sync-check.js';
+import type { WarmUp } from './warm-up.js';
 
 export interface LoadShape {
   readonly recordBytes: number;
@@ -58,6 +59,8 @@ export interface ContenderResult extends Pick<Contender, 'name' | 'ack' | 'setti
   readonly client?: string;
   /** The result of the fsync check. Absent if strace could not attach. */
   readonly syncs?: SyncCheck;
+  /** Absent with `--warmup 0`. */
+  readonly warmUp?: WarmUp;
   /** The rounds of each load, in the order of the plan's loads. */
   readonly rounds: readonly (readonly PeerRound[])[];
 }

@@ -9,7 +9,8 @@ import { commandLine, say, type Workspace } from '../machine/workspace.js';
 import { durabilityDoubts, fileSystemOf, readYardstick } from '../machine/yardstick.js';
 import type { Environment } from '../result/result.js';
 import { firstLoadSeconds, progressOf, runRounds, type Step } from '../round/rounds.js';
-import { measureWrites, recordSources, warmUp } from './measurement.js';
+import { measureWrites, recordSources } from './measurement.js';
+import { unsettledWarnings, type WarmUp, warmUp } from './warm-up.js';
 import { PEERS } from './list.js';
 import { ACK_CLASSES, type AckClass, type Contender, type Peer, type StartedPeer } from './peer.js';
 import { type ContenderResult, isOneAtATime, type PeerRound, type PeersPlan, type PeersResult } from './result.js';
@@ -27,6 +28,7 @@ interface Entrant {
   readonly started: StartedPeer;
   readonly contender: Contender;
   syncs?: SyncCheck;
+  warmUp?: WarmUp | undefined;
   readonly rounds: PeerRound[][];
   /** A configuration that failed is not measured again. */
   failed: boolean;
@@ -156,10 +158,11 @@ export class PeersRun {
       const { name, settings, warmUpFactor = 1 } = entrant.contender;
       const seconds = firstLoadSeconds(this.#plan) * warmUpFactor;
       if (seconds === 0 || entrant.failed) continue;
-      say(`warming up ${name} (${settings}) for ${seconds.toFixed(1)} s…`);
-      await warmUp(seconds, this.#plan.loads, (load, timing) =>
+      say(`warming up ${name} (${settings}) until it is stable, in about ${seconds.toFixed(1)} s…`);
+      entrant.warmUp = await warmUp(seconds, this.#plan.loads, (load, timing) =>
         this.#attempt(entrant, () => measureWrites(entrant.contender, load, this.#source(load.recordBytes), timing)),
       );
+      this.#warnings.push(...unsettledWarnings(`${name} (${settings})`, entrant.warmUp));
     }
   }
 
@@ -216,8 +219,12 @@ export class PeersRun {
   }
 }
 
-function resultOf({ peer, started: { version, client }, contender, syncs, rounds }: Entrant): ContenderResult {
+function resultOf({ peer, started: { version, client }, contender, syncs, warmUp, rounds }: Entrant): ContenderResult {
   const { name, ack, settings, isDefault, role } = contender;
-  const optional = { ...(client !== undefined && { client }), ...(syncs !== undefined && { syncs }) };
+  const optional = {
+    ...(client !== undefined && { client }),
+    ...(syncs !== undefined && { syncs }),
+    ...(warmUp && { warmUp }),
+  };
   return { peer, version, name, ack, settings, isDefault, role, ...optional, rounds };
 }

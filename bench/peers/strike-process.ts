@@ -10,10 +10,12 @@ import { inWorkspace, type Workspace } from '../machine/workspace.js';
 import { type Fault, faultKind } from '../plan/fault.js';
 import { progressOf, runRounds, type Timing } from '../round/rounds.js';
 import { startSessions } from './broker.js';
-import { measureLoad, recordSources, warmUp } from './measurement.js';
+import { measureLoad, recordSources } from './measurement.js';
+import type { Figures } from './result.js';
 import { strike, type Target } from './strike.js';
 import { breaksPromise, leavesServersWhole, type RowResult } from './strike-result.js';
 import { STRIKE_SYSTEMS, type StrikeRow } from './strike-systems.js';
+import { unsettledWarnings, warmUp } from './warm-up.js';
 
 export interface StrikeJob {
   /** The system to test, as an index into STRIKE_SYSTEMS. */
@@ -66,21 +68,23 @@ function withServers(
 /** Measures each configuration on its own, in a closed loop on a new topic. */
 async function measureSpeed({ session }: Target, workspace: Workspace): Promise<void> {
   const { options, ...shape } = load ?? { producers: 1, window: 1000, options: {} };
-  const measure = async (row: StrikeRow, timing: Timing): Promise<number> => {
+  const measure = async (row: StrikeRow, timing: Timing): Promise<Figures> => {
     const subject = session.subject({ name: row.settings, options: { ...row.options, ...options } });
     // Stored records are not checked, since some configurations guarantee nothing.
     const log = await subject.open();
     const { figures } = await measureLoad(subject, await log.start(shape, source), timing);
     await log.remove();
-    return figures.recordsPerSecond;
+    return figures;
   };
-  await warmUp(job.warmUpSeconds * WARM_UP_SCALE * broker.warmUpFactor, rows, measure);
+  const warmed = await warmUp(job.warmUpSeconds * WARM_UP_SCALE * broker.warmUpFactor, rows, measure);
+  for (const warning of unsettledWarnings('the system', warmed)) say(warning);
+  for (const result of results) result.warmUp = warmed;
   const plan = { rounds: ROUNDS, warmUpSeconds: SETTLE_SECONDS, seconds: job.seconds };
   const rates = rows.map((): number[] => []);
   const steps = rows.map((row, i) => ({
     name: `${title}, ${row.settings}`,
     async measure() {
-      rates[i]!.push(await measure(row, plan));
+      rates[i]!.push((await measure(row, plan)).recordsPerSecond);
       return `${count(rates[i]!.at(-1)!)} records/s`;
     },
   }));

@@ -1,6 +1,7 @@
 /** The JSON result of `varve bench peers --faults`, and how the outcome of an injected fault is judged. */
 import type { Fault } from '../plan/fault.js';
 import type { Environment } from '../result/result.js';
+import type { WarmUp } from './warm-up.js';
 
 export const STRIKES_SCHEMA = 'varve-bench-peer-faults/1';
 
@@ -44,6 +45,8 @@ export interface RowResult {
   readonly promise: DocumentedPromise;
   version?: string | undefined;
   recordsPerSecond?: number;
+  /** The warm-up before that rate, which a system's rows share. */
+  warmUp?: WarmUp | undefined;
   readonly strikes: (Verdict & { readonly fault: Fault })[];
 }
 

@@ -15,6 +15,7 @@ import {
   TLS_COLUMN,
 } from './table-rows.js';
 import type { TableResult } from './table-run.js';
+import { unsettledWarnings } from './warm-up.js';
 
 const RATE_REACHED = 0.95;
 
@@ -131,6 +132,7 @@ function notes(result: TableResult, rows: readonly TableRow[]): string[] {
     `Kafka ${kafka ?? kafkaTls}, Varve ${varve ?? listener ?? listenerTls}.`,
     ...(result.nodesPerHost ? [`Varve's nodes for each of Kafka's three brokers: ${result.nodesPerHost}.`] : []),
     ...(loadAverage > cores ? [busy] : []),
+    ...Object.entries(result.warmUps ?? {}).flatMap(([name, found]) => unsettledWarnings(name, found)),
   ];
 }
 

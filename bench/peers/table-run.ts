@@ -15,7 +15,8 @@ import type { Environment } from '../result/result.js';
 import { firstLoadSeconds, runRounds, type Timing } from '../round/rounds.js';
 import { type Broker, type BrokerSession, type DriverLog, missingPart, startSessions } from './broker.js';
 import { kafka, kafkaWithTls } from './kafka.js';
-import { measureLoad, measureWrites, recordSources, untilStored, warmUp } from './measurement.js';
+import { measureLoad, measureWrites, recordSources, untilStored } from './measurement.js';
+import { type WarmUp, warmUp } from './warm-up.js';
 import type { Figures, PeersPlan } from './result.js';
 import {
   type Entry,
@@ -66,6 +67,8 @@ export interface TableResult {
   readonly seconds: number;
   /** Duration of one measurement that is not sustained. */
   readonly burstSeconds: number;
+  /** By system, and for a workload that consumes by its name and its entry's. Absent in the results of earlier releases. */
+  readonly warmUps?: Readonly<Record<string, WarmUp | undefined>>;
   /** The measured rounds, keyed by workload name and then by entry name. */
   readonly works: Readonly<Record<string, Readonly<Record<string, readonly Figures[]>>>>;
 }
@@ -90,6 +93,7 @@ export class TableRun {
   readonly #works: ReadonlyMap<Work, readonly Entry[]>;
   readonly #source: ReturnType<typeof recordSources>;
   readonly #sessions = new Map<SystemName, BrokerSession>();
+  readonly #warmUps: Record<string, WarmUp | undefined> = {};
   /** Kafka's sustained rate without fsync, by partition count, or by workload for the production loads. */
   readonly #kafkaRates = new Map<number | Work, number>();
 
@@ -125,6 +129,7 @@ export class TableRun {
       nodesPerHost: this.#plan.nodesPerHost,
       seconds,
       burstSeconds: this.#plan.seconds,
+      warmUps: this.#warmUps,
       works,
     };
   }
@@ -155,7 +160,7 @@ export class TableRun {
     if (loads.every(([work]) => isReread(work))) return;
     const isKeyedKafka = system.startsWith('kafka') && loads.some(([{ clients }]) => clients);
     const seconds = firstLoadSeconds(this.#plan) * warmUpFactor * (isKeyedKafka ? KEYED_KAFKA_WARM_UP : 1);
-    if (seconds > 0) say(`warming up ${name} for ${seconds.toFixed(1)} s…`);
+    if (seconds > 0) say(`warming up ${name} until it is stable, in about ${seconds.toFixed(1)} s…`);
     const written = loads.filter(([{ consumes }]) => !consumes);
     const write = ([work, entry]: readonly [Work, Entry], timing: Timing): Promise<Figures> => {
       const keyedRate = work.clients && typeof work.rate === 'number' ? work.rate : undefined;
@@ -163,7 +168,12 @@ export class TableRun {
       return this.#produce({ ...work, partitions: Math.min(work.partitions, 100) }, entry, timing, rate);
     };
     const sliceSeconds = loads.some(([{ readers }]) => readers) ? PRODUCTION_SLICE_SECONDS : undefined;
-    await warmUp(seconds, written.length > 0 ? written : loads.slice(0, 1), write, sliceSeconds);
+    this.#warmUps[system] = await warmUp(
+      seconds,
+      written.length > 0 ? written : loads.slice(0, 1),
+      write,
+      sliceSeconds,
+    );
   }
 
   async #measureWork(work: Work, entries: readonly Entry[], progress: Progress): Promise<Record<string, Figures[]>> {
@@ -179,8 +189,16 @@ export class TableRun {
       const load = await filled.get(system)!.consume({ call: entry.call ?? 'poll' });
       return (await measureLoad(this.#subject(work, entry), load, { ...plan, seconds })).figures;
     };
-    if (work.consumes)
-      for (const entry of entries) await consume(entry, firstLoadSeconds(plan) * this.#consumerWarmUp(work));
+    for (const entry of work.consumes ? entries : []) {
+      const seconds = firstLoadSeconds(plan) * this.#consumerWarmUp(work);
+      // Rereading fills no disk, so a pass is one slice.
+      this.#warmUps[`${work.name}: ${entry.name}`] = await warmUp(
+        seconds,
+        [entry],
+        (each, timing) => consume(each, timing.seconds),
+        seconds,
+      );
+    }
 
     const found = Object.fromEntries(entries.map(({ name }): [string, Figures[]] => [name, []]));
     const steps = entries.map((entry) => ({

@@ -86,8 +86,20 @@ test('the production table pairs Varve with Kafka, and shows no latency of a loa
     JSON.stringify({ works, versions: { kafkaTls: '4.4.0' } }),
   ]);
   expect(cells[1]!.join(' | ')).toBe(
-    'Large batches, lz4 | 123,000 / 100,000 | 1.23 (0.90–1.50) | 50 / 50 | 50 / backlog | 7.25 / 7.25',
+    'Large batches, lz4 | 123,000 / 100,000 | 1.19 | 50 / 50 | 50 / backlog | 7.25 / 7.25',
   );
-  expect(headline).toMatch(/take 123,000 records .* 1\.23 times the 100,000 of/);
+  expect(headline).toMatch(/take 123,000 records .* These 3 rounds do not tell that apart from the 100,000 of/);
   expect(peer).toBe('Kafka 4.4.0');
+
+  const headlineOf = (rates: number[]) => {
+    const level = rounds(rates.map(() => 100));
+    const all = Object.fromEntries(Object.keys(works).map((name) => [name, pair(rounds(rates), level)]));
+    return tableNamed('production').findings([JSON.stringify({ works: all, versions: {} })]).headline;
+  };
+  expect(headlineOf([120, 125, 130, 120, 125, 130, 125, 125])).toMatch(/That is 1\.25 \[1\.2\d–1\.2\d\] times/);
+  for (const rates of [
+    [120, 125, 130, 120, 125, 130, 125],
+    [80, 150, 90, 140, 85, 160, 100, 120],
+  ])
+    expect(headlineOf(rates)).toContain('do not tell that apart');
 });

@@ -5,7 +5,8 @@ import { kafka } from '../../peers/kafka.js';
 import type { Figures } from '../../peers/result.js';
 import { entriesByWork, rowsNamed, SUSTAINED_DEFAULTS, type Work } from '../../peers/table-rows.js';
 import type { TableResult } from '../../peers/table-run.js';
-import { figure, ratioOfRounds } from './cells.js';
+import { unsettledWarnings } from '../../peers/warm-up.js';
+import { figure, LEAD_ROUNDS, ratioOfRounds, showsLead } from './cells.js';
 import type { Findings, TableDefinition } from './definition.js';
 
 /** If the measured rate differs from the offered rate by more than this fraction, a backlog is building up or being worked off. */
@@ -31,16 +32,16 @@ const rateRatio = (varve: Rounds, other: Rounds): string =>
 
 function kafkaTable(
   table: Pick<TableDefinition, 'name' | 'heading' | 'minutes'> & { rows: string; seconds: number; flags: string },
-  findings: (loads: readonly Compared[]) => Omit<Findings, 'peer'>,
+  findings: (loads: readonly Compared[]) => Omit<Findings, 'peer' | 'method'> & Partial<Pick<Findings, 'method'>>,
 ): TableDefinition {
   const { rows, seconds, flags, ...rest } = table;
-  const words = `bench peers --table ${rows} --rounds 3 --seconds ${seconds} ${flags}`;
+  const words = `bench peers --table ${rows} --rounds ${LEAD_ROUNDS} --seconds ${seconds} ${flags}`;
   return {
     ...rest,
     servers: [kafka.server!],
     runs: [{ program: 'varve', words, trial: '--rounds 1 --seconds 2 --warmup 0.02', output: '--json' }],
     findings([json]) {
-      const { works, versions } = JSON.parse(json!) as TableResult;
+      const { works, versions, warmUps = {} } = JSON.parse(json!) as TableResult;
       const planned = entriesByWork(
         rowsNamed(rows.split(','), { ...SUSTAINED_DEFAULTS, partitions: SUSTAINED_PARTITIONS }),
       );
@@ -48,9 +49,15 @@ function kafkaTable(
         const found = works[work.name]!;
         return { work, varve: found[varve!.name]!, kafka: found['Kafka']!, syncedKafka: found['Kafka, fsync'] };
       });
-      const { method, ...shown } = findings(loads);
+      const { method = '', ...shown } = findings(loads);
       const rounds = `The figures are medians of ${loads[0]!.varve.length} rounds of ${seconds} s.`;
-      return { peer: `Kafka ${versions.kafka ?? versions.kafkaTls}`, method: `${rounds} ${method}`, ...shown };
+      const unsettled = Object.entries(warmUps).flatMap(([name, found]) => unsettledWarnings(name, found));
+      const sentences = [
+        rounds,
+        ...(unsettled.length > 0 ? unsettled : ['Each system was warmed up until it was stable.']),
+        method,
+      ];
+      return { peer: `Kafka ${versions.kafka ?? versions.kafkaTls}`, method: sentences.join(' ').trim(), ...shown };
     },
   };
 }
@@ -63,18 +70,19 @@ function pacedP99(rounds: Rounds): string {
 }
 
 function headlineOf({ varve, kafka }: Compared): string {
-  const [ours, theirs] = [varve, kafka].map((rounds) => median(valuesOf(rounds, 'recordsPerSecond'))) as [
-    number,
-    number,
-  ];
-  return `With TLS, lz4 and three consumers, three Varve nodes on one two-core machine take ${figure(ours)} records of 1 KiB a second from Kafka's Java client, each fsynced on a majority. That is ${ratio(ours / theirs)} times the ${figure(theirs)} of a warm Kafka that does not fsync.`;
+  const [ours, theirs] = [valuesOf(varve, 'recordsPerSecond'), valuesOf(kafka, 'recordsPerSecond')];
+  const other = `${figure(median(theirs))} of a warm Kafka that does not fsync`;
+  const comparison = showsLead(ours, theirs)
+    ? `That is ${ratioOfRounds(ours, theirs)} times the ${other}.`
+    : `These ${ours.length} rounds do not tell that apart from the ${other}.`;
+  return `With TLS, lz4 and three consumers, three Varve nodes on one two-core machine take ${figure(median(ours))} records of 1 KiB a second from Kafka's Java client, each fsynced on a majority. ${comparison}`;
 }
 
 export const PRODUCTION: TableDefinition = kafkaTable(
   {
     name: 'production',
     heading: 'Production load',
-    minutes: 14,
+    minutes: 24,
     rows: 'production-lz4,production-keyed',
     seconds: 10,
     flags: '--warmup 0.35',
@@ -91,7 +99,6 @@ export const PRODUCTION: TableDefinition = kafkaTable(
       pairOf(full!, (rounds) => medianOf(rounds, 'serverCpuUs')),
     ];
     return {
-      method: 'Kafka is warmed up for 252 s, and Varve for 101 s.',
       cells: [
         ['Load', 'Records/s', 'Ratio', 'End-to-end p99 ms', "p99 at 0.7 of Kafka's rate", 'CPU µs per record'],
         line('Large batches, lz4', withCodec('lz4')),
@@ -107,8 +114,7 @@ export const REREADS: readonly TableDefinition[] = [
   { name: 'reread', heading: 'Rereading a backlog', head: 'Batch, in plain text' },
   { name: 'reread-tls', heading: 'Rereading a backlog', head: 'Batch, over TLS' },
 ].map(({ head, ...table }) =>
-  kafkaTable({ ...table, minutes: 6, rows: table.name, seconds: 3, flags: '--warmup 0.6' }, (loads) => ({
-    method: 'Each system rereads for 77 s before the first round.',
+  kafkaTable({ ...table, minutes: 9, rows: table.name, seconds: 3, flags: '--warmup 0.6' }, (loads) => ({
     cells: [
       [head, 'Varve, CPU µs per record', 'Kafka', "Kafka's ÷ Varve's"],
       ...loads.map(({ work, varve, kafka }) => [
@@ -125,7 +131,7 @@ export const SUSTAINED: TableDefinition = kafkaTable(
   {
     name: 'sustained',
     heading: 'Sustained load',
-    minutes: 11,
+    minutes: 22,
     rows: 'sustained-full',
     seconds: 20,
     flags: `--partitions ${SUSTAINED_PARTITIONS} --warmup 0.35`,
@@ -148,7 +154,7 @@ export const SUSTAINED: TableDefinition = kafkaTable(
     );
     const head = ['Partitions', 'System', 'Records/s', "Varve's rate ÷ this rate", 'End-to-end p99 ms'];
     return {
-      method: `Both systems are warmed up for 101 s. Besides mapped files, a Varve node held up to ${ours} MiB of memory, and a Kafka node up to ${theirs} MiB.`,
+      method: `Besides mapped files, a Varve node held up to ${ours} MiB of memory, and a Kafka node up to ${theirs} MiB.`,
       cells: [[...head, 'CPU µs per record', 'Device bytes per byte'], ...lines],
       leftColumns: 2,
     };

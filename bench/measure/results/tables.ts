@@ -1,4 +1,4 @@
-/** The tables of the results page. Measuring all of them takes about an hour, so a new table has to replace an existing one. */
+/** The tables of the results page. Measuring all of them takes about an hour and a half, so a new table has to replace an existing one. */
 import { ratio } from '../../../harness/report/format.js';
 import { median } from '../../../harness/statistics.js';
 import { VarveError } from '../../../src/errors/errors.js';
@@ -7,7 +7,7 @@ import { nats } from '../../peers/nats.js';
 import { rabbitmq } from '../../peers/rabbitmq.js';
 import { redis } from '../../peers/redis.js';
 import type { VolumeResult } from '../volume/volume-share.js';
-import { figure, ratioOfRounds } from './cells.js';
+import { figure, LEAD_ROUNDS, ratioOfRounds } from './cells.js';
 import type { TableDefinition } from './definition.js';
 import { PRODUCTION, REREADS, SUSTAINED } from './kafka-tables.js';
 import type { JobsResult, PerfTestResult, ReconnectResult } from './program-results.js';
@@ -96,7 +96,9 @@ const JOBS: TableDefinition = {
   heading: 'Jobs',
   minutes: 2,
   servers: [redis.server!],
-  runs: [{ program: 'measure', words: 'jobs', trial: '--rounds 1 --round-ms 100', output: '--json' }],
+  runs: [
+    { program: 'measure', words: `jobs --rounds ${LEAD_ROUNDS}`, trial: '--rounds 1 --round-ms 100', output: '--json' },
+  ],
   findings([json]) {
     const { peer, roundMs, loads, idleBytes } = JSON.parse(json!) as JobsResult;
     const lines = loads.flatMap(({ concurrency, systems }) =>
