@@ -52,8 +52,8 @@ Exit code: 0 done; 1 a guarantee was violated, or the run could not finish;
 2 invalid flag.`;
 const SETTINGS_HELP = `
 A command with --acks, --flush or a list of values is a question. It gets one
-table, with a row for each combination of the values. With --preset, --rounds,
---survival or --no-curves, the values filter a preset instead.`;
+table, with a row for each combination of the values. With --preset, the values
+filter that preset instead.`;
 const WORKLOAD_HELP = `
 Batching and compression are advised for a workload. Its defaults are
 --rate ${ORDINARY.ratePerSecond} --producers ${ORDINARY.producers} --partitions ${ORDINARY.partitions} --keys ${ORDINARY.keys} --p99 ${ORDINARY.p99BudgetMs}
@@ -94,8 +94,11 @@ export function benchCommand(): Command {
     .option('--batch <list>', 'batch sizes (16k, 256k), or 1 for one record per batch')
     .option('--compression <list>', 'any of none, gzip, snappy, lz4, zstd')
     .option('--size <list>', 'record sizes: 100, 1k')
-    .option('--rounds <n>', 'how often each setting is measured (default: more often where the result is unclear)')
-    .option('--seconds <s>', 'length of one measurement')
+    .option(
+      '--rounds <n>',
+      'how often each setting is measured (default: 36 in a question, 24 in "start"; other presets add rounds where the result is unclear)',
+    )
+    .option('--seconds <s>', 'length of one measurement; a slice of the main table lasts a twentieth of it')
     .option('--warmup <s>', 'warm-up before each measurement')
     .option('--producers <list>', 'numbers of producers, one connection each')
     .option('--processes <n>', 'client processes that share the producers (default: 1)')

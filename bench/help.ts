@@ -7,8 +7,8 @@ Measures the speed and the data loss of each setting, and writes a report.
 
 What does a setting cost, and what does it lose? (about a minute each)
   $ varve bench --acks 0,1,all
-  $ varve bench --replicas 1,3,5 --environment cloud
-  $ varve bench --idempotence on,off --partitions 1,12 --environment cloud
+  $ varve bench --replicas 1,3,5
+  $ varve bench --idempotence on,off --partitions 1,12
 ... with one replica in another region, and by min.insync.replicas?
   $ varve bench --far-replica 0,70ms --min-insync 2,3
 Which acks, flush, batch size and codec should I use? (4 minutes)

@@ -10,9 +10,9 @@ import { readFreeCores } from './machine/free-cores.js';
 import { say } from './machine/workspace.js';
 import type { EnvironmentName } from './plan/environments.js';
 import { faultKind } from './plan/fault.js';
-import { type BenchPlan, cellsOf, remoteOf } from './plan/plan.js';
-import { isRanked, mainRows, RANKING_ROUNDS, rankingsOf } from './plan/rankings.js';
-import { batchingStrikes, firstStrikes, type Strike, strikesOf } from './plan/strikes.js';
+import { type BenchPlan, type CellSettings, cellsOf, remoteOf } from './plan/plan.js';
+import { columnsOf, hasMainTable, mainRows, pairsOf } from './plan/main-table.js';
+import { batchingStrikes, type Strike, strikesOf } from './plan/strikes.js';
 import { ByteCapReached } from './remote/remote-cluster.js';
 import { intentionOf } from './report/progress-text.js';
 import { Findings } from './result/findings.js';
@@ -28,12 +28,11 @@ import { PeakRounds, peakSteps } from './run/peak-rounds.js';
 import { preflight } from './run/preflight.js';
 import { RunState } from './run/state.js';
 import { adviceSteps, adviseOnWorkload } from './run/workload.js';
+import { SliceRounds, sliceSteps } from './run/slice-rounds.js';
 import { possibleStrikes } from './survival/survival-test.js';
 
 /** The largest fraction of the time budget that is reserved for fault tests that run after the rounds. */
 const STRIKES_BUDGET_SHARE = 0.5;
-/** After this time, the first table waits for no further fault, so that it comes within a minute. */
-const FIRST_TABLE_SECONDS = 52;
 
 export async function runBench(options: RunOptions): Promise<BenchResult> {
   const { plan, folder, cleanup } = options;
@@ -54,6 +53,7 @@ function strikesLeft(plan: BenchPlan, findings: Findings, planned: readonly Stri
 
 function stepsLeft(plan: BenchPlan, findings: Findings, planned: readonly Strike[]): StepKinds {
   return {
+    ...sliceSteps(plan, findings),
     ...(findings.rounds === 0 && singleProducerSteps(plan)),
     ...peakSteps(plan, findings),
     advice: adviceSteps(plan, findings),
@@ -83,20 +83,22 @@ class Run {
     await preflight(run);
     // This is read before the run's own servers start.
     const cores = plan.workload && (await readFreeCores());
-    const ranked = isRanked(plan);
+    const isShort = hasMainTable(plan);
     try {
-      if (ranked) await this.#mainTable();
-      await this.#atPeak(ranked ? 0 : strikesLeft(plan, findings, this.#planned), cores);
-      await this.#clusters.stopAllBut(this.#rankedEnvironments);
-      if (findings.slowFollower === undefined)
+      if (isShort) await this.#mainTable();
+      await this.#atPeak(isShort ? 0 : strikesLeft(plan, findings, this.#planned), cores);
+      await this.#clusters.stopAllBut([]);
+      if (findings.slowFollower === undefined && slowFollowerSeconds(plan) > 0) {
+        this.#phase('timing acks=all with one slow follower');
         await measureSlowFollower(run.options, findings, progress, (recordBytes) => run.nextSource(recordBytes));
+      }
       run.save();
       const ofBatching = await strikesOfBatching(run);
-      const strikes = ranked ? [...this.#planned, ...ofBatching] : [...ofBatching, ...this.#planned];
+      if (ofBatching.length > 0) this.#phase('injecting faults into each way of batching');
+      const strikes = isShort ? [...this.#planned, ...ofBatching] : [...ofBatching, ...this.#planned];
       await injectFaults(run, strikes, this.#single);
-      await this.#judged('the extra rounds', () => this.#single.settleDoubts((seconds) => run.hasTime(seconds)));
     } catch (error) {
-      const hasTable = findings.rankings.some(({ subject }) => subject === 'pipelined');
+      const hasTable = findings.slicedRounds > 0;
       const hasCells = findings.cells.length === cellsOf(plan).length;
       if (!(error instanceof ByteCapReached && (hasTable || hasCells))) throw error;
       findings.warnings.push('The run ended early, at --max-bytes. Raise it for narrower intervals.');
@@ -106,33 +108,33 @@ class Run {
     return run.result();
   }
 
-  /**
-   * Measures the main table: the speed of each row, and the records that it loses in faults. The table is shown once early, after one round
-   * and the faults of `firstStrikes`.
-   */
+  /** Measures the main table: the speed of each row, and the records that it loses in faults. */
   async #mainTable(): Promise<void> {
     const run = this.#run;
     const { plan, findings } = run;
-    const names = [...new Set(mainRows(plan).map(({ environment = 'local' }) => environment))];
-    await this.#clusters.start(this.#rankedEnvironments);
-    await this.#clusters.warmUp(names);
-    await this.#judged('round 1', () => this.#single.rankDurabilities(1));
-    // A question's rows all have faults of their own, so its table waits for those.
-    const first = plan.mainTableOnly ? this.#planned.length : firstStrikes(this.#planned).length;
-    let isShown = findings.strikesDone > first;
-    const showFirst = (): void => {
-      const isDue = findings.strikesDone === first || (findings.strikesDone > 0 && run.elapsed > FIRST_TABLE_SECONDS);
-      if (isShown || !isDue) return;
-      isShown = true;
-      run.publish('main');
-    };
-    showFirst();
-    await injectFaults(run, this.#planned, this.#single, showFirst);
-    for (let round = 1; round <= RANKING_ROUNDS.min; round += 1)
-      await this.#judged(round === 1 ? 'the first round of batch sizes and codecs' : `round ${round}`, () =>
-        this.#single.rankAll(round),
-      );
+    const clusters = this.#clusters;
+    const environmentsOf = (cells: readonly CellSettings[]): EnvironmentName[] => [
+      ...new Set(cells.map(({ environment = 'local' }) => environment)),
+    ];
+    const ofRows = environmentsOf(mainRows(plan));
+    this.#phase('starting the nodes, and warming them up');
+    await clusters.start(environmentsOf(columnsOf(plan).flatMap(({ loads }) => loads.map(({ settings }) => settings))));
+    await clusters.warmUp(ofRows);
+    if (findings.slicedRounds < pairsOf(plan)) {
+      this.#phase(`measuring records/s in ${pairsOf(plan)} rounds of short slices`);
+      await new SliceRounds(run).measure(clusters.openTarget);
+    }
+    await clusters.stopAllBut(ofRows);
+    if (plan.lightLoads) this.#phase('timing a producer and a consumer at a fixed rate');
     await this.#judged('the rounds at a fixed rate', () => this.#single.timeSteadyLoads());
+    if (findings.strikesDone < this.#planned.length)
+      this.#phase('injecting faults, and counting the records that are gone');
+    await injectFaults(run, this.#planned, this.#single);
+  }
+
+  /** A run with a main table prints one line for each of its parts, and others one for each measurement. */
+  #phase(text: string): void {
+    if (hasMainTable(this.#run.plan)) this.#run.progress.phase(text);
   }
 
   /** Measures a part of the main table, and saves it. The table has so few rounds that a disturbed one makes the run invalid. */
@@ -148,25 +150,23 @@ class Run {
   /** Measures the peak rates, and what is derived from them: light loads, advice and curves. @param strikes the faults that come afterwards */
   async #atPeak(strikes: number, cores: number | undefined): Promise<void> {
     const run = this.#run;
-    const { plan, findings, progress } = run;
+    const { plan, findings } = run;
     const curves = curvesLeft(plan, findings).length;
     if (findings.rounds >= plan.rounds && curves === 0) return;
     const reservedSeconds = Math.min(
       faultSeconds(run, strikes) + slowFollowerSeconds(plan),
       STRIKES_BUDGET_SHARE * (plan.budgetSeconds ?? 0),
     );
+    this.#phase(
+      plan.workload ? 'measuring peak rates, and choosing a linger and codec for the workload' : 'measuring peak rates',
+    );
     await new PeakRounds(run, this.#clusters).measure(reservedSeconds, async () => {
-      await this.#single.timeWriters((seconds) => run.hasTime(seconds + (plan.oneChange ? progress.secondsLeft : 0)));
+      await this.#single.timeWriters(() => run.hasTime(0));
       await this.#single.timeSteadyLoads();
       if (plan.lightLoads && !plan.oneChange) run.publish('main');
       await adviseOnWorkload(run, this.#clusters, cores);
     });
     if (strikes + curves > 0) run.publish('details');
     await measureCurves(run, this.#clusters.measure, reservedSeconds);
-  }
-
-  get #rankedEnvironments(): EnvironmentName[] {
-    const settings = rankingsOf(this.#run.plan).flatMap((ranking) => ranking.settings);
-    return settings.map(({ environment = 'local' }) => environment);
   }
 }

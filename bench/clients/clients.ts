@@ -12,8 +12,6 @@ import type { TargetProducer } from '../load/target.js';
 /** The producers of one load, in one or several processes. `ledger` covers all of them, and is final once they are drained. */
 export interface Clients
   extends Pick<Load, 'ledger' | 'errors' | 'firstError' | 'inFlight' | 'warmUp' | 'measure' | 'drain' | 'close'> {
-  /** When the load began to be answered. Absent if it runs in other processes. */
-  readonly firstAnswerAtMs?: number | undefined;
   /** Resource usage of the child processes. */
   figures(): Promise<readonly LoadFigures[]>;
 }
@@ -27,7 +25,6 @@ export type Target =
       /** The entry point of the build whose Producer is used. Default: this build. */
       readonly library?: string | undefined;
     }
-  | { readonly kind: 'custom'; readonly open: () => Promise<TargetProducer> }
   | { readonly kind: 'floor'; readonly port: number };
 
 export interface LoadShape {
@@ -58,7 +55,6 @@ export class LocalClients extends Load implements Clients {
 
 async function connect(target: Target, bufferBytes: number): Promise<TargetProducer> {
   if (target.kind === 'floor') return FloorProducer.connect(target.port, bufferBytes);
-  if (target.kind === 'custom') return target.open();
   const { cell, topic, brokers, library } = target;
   const build = library === undefined ? undefined : await import(pathToFileURL(library).href);
   return new CellProducer(producerOptions(cell, brokers, bufferBytes), topic, cell.partitions, build?.Producer);

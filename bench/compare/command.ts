@@ -85,7 +85,7 @@ export function comparisonText(
   else if (undecided.length === 0) lines.push('No regression.');
   else
     lines.push(
-      `Cannot tell: ${undecided.length} of ${cells.length} settings have too few rounds for their noise. Repeat both runs on an idle machine with --preset headline or more --rounds, or use "varve bench ab".`,
+      `Cannot tell: ${undecided.length} of ${cells.length} settings have too few rounds for their noise. Repeat both runs on an idle machine with --preset headline, or use "varve bench ab".`,
     );
   return printableLines(lines.join('\n'));
 }

@@ -16,9 +16,8 @@
  */
 import { gateCell } from '../plan/gate.js';
 import { type CellSettings, cellName, showsCellRates } from '../plan/plan.js';
-import { groupBy } from '../result/losses.js';
 import type { LoadName, SettingMeasurement } from '../result/measurement.js';
-import { speedsOf } from '../result/measurement-list.js';
+import { peaksOf } from '../result/measurement-list.js';
 import type { BenchResult } from '../result/result.js';
 import { quotable } from '../result/round-marks.js';
 import { compareSamples, type Estimate, median, pooledNoise } from '../../harness/statistics.js';
@@ -53,25 +52,20 @@ const SIGNIFICANT_TOGETHER = 0.025;
 /** Noise does not take three quarters off a rate, so a ratio below this is slower even with a single round. */
 const OBVIOUS_RATIO = 0.25;
 
-const LOAD_SUFFIXES: Readonly<Partial<Record<LoadName, string>>> = {
-  'one-write': ', one write at a time',
-  pipelined: ', one producer',
-};
-
-export function comparedName({ settings, load }: Pick<ComparedCell, 'settings' | 'load'>): string {
-  return cellName(settings) + (LOAD_SUFFIXES[load] ?? '');
+export function comparedName({ settings }: Pick<ComparedCell, 'settings'>): string {
+  return cellName(settings);
 }
 
-/** The measurements whose rates say something about the build. */
+/**
+ * The measurements whose rates say something about the build. The main table's are not among them: its slices are no independent rounds,
+ * and only their ratios within one run repeat.
+ */
 export function comparable(result: BenchResult): SettingMeasurement[] {
   const { plan } = result;
-  const counts = ({ load, settings }: SettingMeasurement): boolean => {
-    // A single writer with acks=0 waits for no reply, so its rate measures the machine and not the build.
-    if (load === 'one-write') return settings.acks !== 0;
-    // In a short run, only the peak rate of `gateCell` counts. The other settings have one brief round, which only verifies records.
-    return load !== 'peak' || showsCellRates(plan) || cellName(settings) === cellName(gateCell(plan));
-  };
-  return speedsOf(result).filter((one) => counts(one) && reached(one).size > 0);
+  // In a short run, only the peak rate of `gateCell` counts. The other settings have one brief round, which only verifies records.
+  const counts = ({ settings }: SettingMeasurement): boolean =>
+    showsCellRates(plan) || cellName(settings) === cellName(gateCell(plan));
+  return peaksOf(result).filter((one) => counts(one) && reached(one).size > 0);
 }
 
 /** One cell's log throughput per round, relative to the baseline. */
@@ -88,23 +82,16 @@ export function compareResults(base: BenchResult, next: BenchResult, tolerance: 
   const isComparable = ({ settings: { acks, batch } }: SettingMeasurement): boolean =>
     acks !== 'all' || batch !== 'record' || !base.lightLoads === !next.lightLoads;
   const { pairs, unmatched } = paired(comparable(base).filter(isComparable), comparable(next));
-  // Noise is estimated separately for each load, and for network-bound cells, whose rates hardly vary.
-  const noiseOf = ({ load, isLinkFull }: Pair) =>
-    pooledNoise(
-      pairs.filter((one) => one.load === load && one.isLinkFull === isLinkFull).flatMap((one) => [one.base, one.next]),
-    );
-  // Each load gets an equal share of the significance level, and its cells are corrected among themselves. Otherwise the correction for a
-  // short run's many emulated rates would hide a slowdown of its single peak rate.
-  const byLoad = groupBy(pairs, ({ load }) => load);
-  const cells = byLoad.flatMap((some) => {
-    const estimates = some.map((pair) => compareSamples(pair.next, pair.base, noiseOf(pair)));
-    return holm(estimates.map(({ chance }) => byLoad.length * chance)).map((chance, i): ComparedCell => {
-      const { settings, load, isLinkFull } = some[i]!;
-      const { ratio, interval } = estimates[i]!;
-      const isObvious = interval.low === 0 && ratio < OBVIOUS_RATIO;
-      const verdict = chance < SIGNIFICANT || isObvious ? (ratio < 1 ? 'slower' : 'faster') : 'not distinguishable';
-      return { settings, load, isLinkFull, ratio, interval, chance, verdict };
-    });
+  // Noise is estimated separately for network-bound cells, whose rates hardly vary.
+  const noiseOf = ({ isLinkFull }: Pair) =>
+    pooledNoise(pairs.filter((one) => one.isLinkFull === isLinkFull).flatMap((one) => [one.base, one.next]));
+  const estimates = pairs.map((pair) => compareSamples(pair.next, pair.base, noiseOf(pair)));
+  const cells = holm(estimates.map(({ chance }) => chance)).map((chance, i): ComparedCell => {
+    const { settings, load, isLinkFull } = pairs[i]!;
+    const { ratio, interval } = estimates[i]!;
+    const isObvious = interval.low === 0 && ratio < OBVIOUS_RATIO;
+    const verdict = chance < SIGNIFICANT || isObvious ? (ratio < 1 ? 'slower' : 'faster') : 'not distinguishable';
+    return { settings, load, isLinkFull, ratio, interval, chance, verdict };
   });
   const all = together(pairs);
   const isRegression = ({ ratio, verdict }: { readonly ratio: number; readonly verdict: Verdict }) =>
@@ -114,7 +101,7 @@ export function compareResults(base: BenchResult, next: BenchResult, tolerance: 
     all,
     unmatched,
     regressions: [
-      ...(isRegression(all) ? ['all cells together'] : []),
+      ...(pairs.length > 1 && isRegression(all) ? ['all cells together'] : []),
       ...cells.filter(isRegression).map(comparedName),
     ],
     undecided: cells.filter((cell) => !isRegression(cell) && cannotTell(cell, tolerance)).map(comparedName),
@@ -143,9 +130,9 @@ function paired(
   return { pairs, unmatched: [...unmatched, ...known.keys()] };
 }
 
-function reached({ rounds, load, environment }: SettingMeasurement): ReadonlyMap<number, number> {
-  // Only the local peak is normalized: the baseline does not apply to other loads, or to an emulated or remote cluster.
-  const metric = load === 'peak' && environment === 'local' ? 'ratioToFloor' : 'recordsPerSecond';
+function reached({ rounds, environment }: SettingMeasurement): ReadonlyMap<number, number> {
+  // Only the local peak is normalized: the baseline does not apply to an emulated or remote cluster.
+  const metric = environment === 'local' ? 'ratioToFloor' : 'recordsPerSecond';
   const measured = rounds.filter(({ extra, metrics }) => extra === undefined && metrics[metric] !== undefined);
   return new Map(quotable(measured).map(({ round, metrics }) => [round, Math.log(metrics[metric]!)]));
 }

@@ -44,6 +44,13 @@ export interface SentRun {
   readonly onRecord?: (identity: RecordIdentity) => void;
 }
 
+/** The batches that hold a run's records, with their bytes as stored, and as they would be without a codec. */
+export interface BatchSizes {
+  batches: number;
+  storedBytes: number;
+  plainBytes: number;
+}
+
 const NOT_FOUND = -1;
 
 class RunTally {
@@ -55,6 +62,7 @@ class RunTally {
   /** The highest sequence found, by partition and producer, since order is checked per partition. */
   readonly #highest: number[][] = [];
   readonly findings: string[] = [];
+  readonly sizes: BatchSizes = { batches: 0, storedBytes: 0, plainBytes: 0 };
   verified = 0;
   duplicates = 0;
   outOfOrder = 0;
@@ -152,10 +160,6 @@ export class Verifier {
   #damaged = 0;
   #holes = 0;
   readonly #findings: string[] = [];
-  /** Bytes of the batches as stored, and as they would be without a codec. Control batches don't count. */
-  storedBytes = 0;
-  plainBytes = 0;
-  batches = 0;
 
   constructor(runs: readonly SentRun[], firstOffset: number) {
     this.#runs = runs.map((run) => new RunTally(run));
@@ -220,6 +224,11 @@ export class Verifier {
     }));
   }
 
+  /** A batch counts for the run of its last record. Control batches do not count. */
+  sizesOf(run: number): Readonly<BatchSizes> {
+    return this.#runs[run]!.sizes;
+  }
+
   /** A run's acknowledged but missing records. Call after the whole log was added. */
   lostOf(run: number): Iterable<RecordIdentity> {
     return (this.#runs[run] as RunTally).lost();
@@ -235,15 +244,16 @@ export class Verifier {
     if (first < this.#nextOffset) return;
     this.cover(first, lastOffsetAt(batch, 0) + 1);
     if (isControlAt(batch, 0)) return;
-    this.storedBytes += batch.length;
-    this.batches += 1;
     let plainBytes = batch.length;
     const visit: RecordVisitor = (offset, _time, bytes, _key, _keyLength, start, length) => {
       if (bytes !== batch) plainBytes = BATCH_HEADER_BYTES + bytes.length;
       this.addRecord(offset, bytes, start, length);
     };
     forEachRecord(batch, 0, batch.length, visit, { checkCrc: true });
-    this.plainBytes += plainBytes;
+    const { sizes } = this.#runs[this.#latest]!;
+    sizes.batches += 1;
+    sizes.storedBytes += batch.length;
+    sizes.plainBytes += plainBytes;
   }
 
   #note(finding: string): void {

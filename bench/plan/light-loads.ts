@@ -2,7 +2,7 @@
 import type { Limits } from '../../harness/emulation/limits.js';
 import { NODES } from '../cluster/cluster.js';
 import { type BenchPlan, type CellSettings, changesOf, durabilitiesOf, referencesOf } from './plan.js';
-import { isRanked, mainEnvironment, mainReference, mainRows } from './rankings.js';
+import { hasMainTable, mainEnvironment, mainReference, mainRows } from './main-table.js';
 
 const RECORDS_PER_SECOND = 5000;
 /** The records that a round of a steady load should have, so that 50 lie above its p99. */
@@ -23,10 +23,7 @@ export function lightLoadsOf(plan: BenchPlan): LightLoad[] {
   if (plan.lightLoads !== true || plan.acks.every((acks) => acks === 0)) return [];
   const loads = (load: LightLoad['load'], all: readonly CellSettings[]): LightLoad[] =>
     all.map((settings) => ({ settings, load }));
-  if (plan.mainTableOnly) {
-    const waiting = mainRows(plan).filter(({ acks }) => acks !== 0);
-    return [...loads('one', waiting.toReversed()), ...loads('steady', mainRows(plan))];
-  }
+  if (plan.mainTableOnly) return loads('steady', mainRows(plan));
   const inEach = referencesOf(plan).flatMap((reference): LightLoad[] => {
     // With acks=0 a producer waits for nothing, so it has no latency.
     const durabilities = durabilitiesOf(plan, reference).filter(({ acks }) => acks !== 0);
@@ -68,7 +65,7 @@ export interface SlowFollowerPlan {
  */
 export function slowFollowerOf(plan: BenchPlan): SlowFollowerPlan | undefined {
   const { emulated } = mainEnvironment(plan);
-  if (!isRanked(plan) || plan.mainTableOnly || emulated === undefined) return undefined;
+  if (!hasMainTable(plan) || plan.mainTableOnly || emulated === undefined) return undefined;
   // With more partitions, the slow node would lead some.
   const { partitions = 1, replicas = NODES } = mainReference(plan);
   const modes = (['sync', 'none'] as const).filter((flush) => plan.flush.includes(flush));

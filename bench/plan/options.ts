@@ -42,7 +42,7 @@ import {
 } from './plan.js';
 import { LIMIT_FLAGS, LOCAL, namedEnvironment, parseDelay, type RemoteKind, withLimits } from './environments.js';
 import { FAULT_NAMES } from './fault.js';
-import { flagName, QUESTION_FLAGS, questionOf } from './question.js';
+import { flagName, QUESTION_FLAGS, questionOf, refuseContradictions } from './question.js';
 import { type Variant, variantsOf } from './variants.js';
 
 export const VALUE_FLAGS = [
@@ -76,10 +76,10 @@ const MAX_IN_FLIGHT_BYTES = 512 * 1024 * 1024;
 /** @param isScenario whether the flags come from a scenario file @throws VarveError INVALID_CONFIG */
 export function planFrom(flags: BenchFlags, remote?: RemoteKind, isScenario = false): BenchPlan {
   const question = questionOf(flags, remote, isScenario);
+  refuseContradictions(flags, question);
   const presetName = flags.preset ?? (remote === undefined && !question ? 'default' : 'start');
   const preset = named('--preset', () => parseChoice(presetName, Object.keys(PRESETS) as PresetName[]));
   const { about: _, extraRounds, firstLoadSeconds, oneChange, ...base } = question ? MAIN_TABLE : PRESETS[preset];
-  const { rounds } = flags;
   const producers = numbersOf('--producers', flags.producers, 1, MAX_PRODUCERS);
   // In a preset, a single number of producers belongs to the plan, and the main table has one.
   const variants = variantsFrom(flags, remote, question || producers?.length !== 1 ? producers : undefined);
@@ -95,10 +95,14 @@ export function planFrom(flags: BenchFlags, remote?: RemoteKind, isScenario = fa
   const kafkaWindow = remote === 'kafka' ? Math.min(MAX_WINDOW, windowWithin(KAFKA_BUFFER_BYTES)) : 0;
   const window = Math.min(Math.max(ownWindow, kafkaWindow), windowWithin(MAX_IN_FLIGHT_BYTES));
   const lightLoads =
-    question !== undefined || (flags.curves !== false && flags.rate === undefined && base.lightLoads === true);
-  // Flags that name settings only narrow a short (`oneChange`) run, which compares batch sizes and codecs in its rankings. Without light
-  // loads it has no rankings, so --batch or --compression then makes it measure the matrix of settings instead.
-  const isOneChange = oneChange && (lightLoads || (flags.batch ?? flags.compression) === undefined);
+    flags.curves !== false && (question !== undefined || (flags.rate === undefined && base.lightLoads === true));
+  const hasMainTable = question !== undefined || (oneChange === true && lightLoads);
+  // Flags that name settings only narrow a short (`oneChange`) run, which compares batch sizes and codecs beside its main table. Without
+  // that table, --batch or --compression makes it measure the matrix of settings instead.
+  const isOneChange = oneChange && (hasMainTable || (flags.batch ?? flags.compression) === undefined);
+  const given = flags.rounds === undefined ? undefined : wholeNumber('--rounds', flags.rounds, 1, 1000);
+  // In a scenario file, `rounds` are always those at the peak rate.
+  const [pairs, rounds] = hasMainTable && !isScenario ? [given, undefined] : [undefined, given];
   const plan: BenchPlan = {
     ...base,
     ...(variants !== undefined && { variants }),
@@ -117,7 +121,8 @@ export function planFrom(flags: BenchFlags, remote?: RemoteKind, isScenario = fa
     batch: listOf('--batch', flags.batch, batchOf) ?? base.batch,
     recordBytes,
     ...(events !== undefined && { wholeEvents: true }),
-    rounds: rounds === undefined ? base.rounds : wholeNumber('--rounds', rounds, 1, 1000),
+    rounds: rounds ?? base.rounds,
+    ...(pairs !== undefined && { pairs }),
     seconds: flags.seconds === undefined ? base.seconds : seconds('--seconds', flags.seconds, 0.05, 3600),
     warmUpSeconds: flags.warmup === undefined ? base.warmUpSeconds : seconds('--warmup', flags.warmup, 0, 600),
     producers: producers === undefined ? base.producers : Math.max(...producers),

@@ -49,7 +49,7 @@ export interface MatrixSettings {
   readonly oneChange?: boolean;
   /** Makes a run with `oneChange` a question: it measures only the main table, whose rows are all combinations of the listed values. */
   readonly mainTableOnly?: boolean;
-  /** Whether the question names batch sizes, so that they belong to its rows. Otherwise each throughput column has its own. */
+  /** Whether the question names batch sizes, so that they belong to its rows. Otherwise the column of Java's rules has its own. */
   readonly hasBatchRows?: boolean;
   /** The number of nodes. Default: 3. */
   readonly nodes?: number;
@@ -67,6 +67,8 @@ export interface BenchPlan extends MatrixSettings, Omit<RecordsPlan, 'batch'> {
    * After each round, at most this many extra rounds measure only the comparisons whose interval is still wide. Default: none.
    */
   readonly extraRounds?: number;
+  /** The slices of each of the main table's loads. Default: as `pairsOf` in main-table.ts. */
+  readonly pairs?: number;
   readonly seconds: number;
   readonly warmUpSeconds: number;
   /** Warm-up load before the first round. Default: in proportion to `warmUpSeconds`. */
@@ -88,8 +90,6 @@ export interface BenchPlan extends MatrixSettings, Omit<RecordsPlan, 'batch'> {
   readonly curves?: boolean;
   /** Makes the curves a sustained load: every acks and flush setting gets one, with points of this length, and with retention running. */
   readonly sustainedSeconds?: number;
-  /** Counts a record only once it is replicated, whatever the setting, so that the rows of a table are counted alike. */
-  readonly countsReplicated?: boolean;
   /** Whether a consumer reads the records as they arrive. */
   readonly consumer?: boolean;
   /** Leaves the deletion of records to the topic's retention, with this time. It needs `consumer`, which verifies them before. */
@@ -153,7 +153,7 @@ export const PRESETS: Readonly<Record<PresetName, Omit<BenchPlan, 'preset'> & { 
     // Beyond this, a run leaves out what it can do without, which ends it within four minutes unless the machine is slow.
     // It still injects all its faults.
     budgetSeconds: 225,
-    about: 'speed and loss by setting, and advice for a workload, in 4 to 5 minutes',
+    about: 'speed and loss by setting, and advice for a workload, in about 4 minutes',
   },
   quick: {
     ...BASE,

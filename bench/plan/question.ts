@@ -10,10 +10,10 @@ import type { BenchFlags } from './options.js';
 const ROW_FLAGS = ['batch', 'compression', 'size', 'partitions', 'replicas', 'linger', 'environment'] as const;
 /** The flags that only a question has. */
 export const QUESTION_FLAGS = ['minInsync', 'idempotence', 'farReplica'] as const;
-/** The flags that ask for a preset. */
-const PRESET_FLAGS = ['preset', 'rounds', 'survival'] as const;
-/** The flags that describe a load of the user's own. */
-const LOAD_FLAGS = ['rate', 'producers', 'processes', 'p99', 'keys'] as const;
+/** The keys that make a scenario file describe a preset's matrix. */
+const MATRIX_KEYS = ['rounds', 'survival'] as const;
+/** The keys by which a scenario file describes a load of its own, which it measures on the real disk. */
+const LOAD_KEYS = ['rate', 'producers', 'processes', 'p99', 'keys'] as const;
 
 export interface Question {
   /** The environment, unless the flags name one. */
@@ -33,7 +33,8 @@ export function questionOf(
   const isGiven = (name: keyof BenchFlags): boolean => flags[name] !== undefined;
   const isList = (name: (typeof ROW_FLAGS)[number] | 'producers'): boolean => flags[name]?.includes(',') === true;
   const ofQuestion = QUESTION_FLAGS.find(isGiven);
-  const ofPreset = flags.curves === false ? 'noCurves' : PRESET_FLAGS.find(isGiven);
+  const ofMatrix = flags.curves === false ? 'noCurves' : MATRIX_KEYS.find(isGiven);
+  const ofPreset = isGiven('preset') ? 'preset' : isScenario ? ofMatrix : undefined;
   if (ofPreset !== undefined) {
     if (ofQuestion === undefined) return undefined;
     throw new VarveError(
@@ -42,12 +43,33 @@ export function questionOf(
     );
   }
   const namesDurability = isGiven('acks') || isGiven('flush');
-  // Commands with these flags have always measured the real disk, and scripts compare their figures over time.
-  const isOnRealDisk = ROW_FLAGS.some(isList) || LOAD_FLAGS.some(isGiven);
+  const isOnRealDisk = isScenario && (ROW_FLAGS.some(isList) || LOAD_KEYS.some(isGiven));
   const asks = isScenario
     ? namesDurability && !isOnRealDisk && remote === undefined
     : namesDurability || ROW_FLAGS.some(isList) || isList('producers');
   return asks || ofQuestion !== undefined ? { environment: isOnRealDisk ? 'local' : 'cloud' } : undefined;
+}
+
+/** @throws VarveError INVALID_CONFIG if one flag would make another do nothing */
+export function refuseContradictions(flags: BenchFlags, question: Question | undefined): void {
+  const refuse = (name: string, other: string): never => {
+    throw new VarveError('INVALID_CONFIG', `${flagName(name)}: not with ${other}: leave out one of them`);
+  };
+  const { kill, survival, curves, rate, p99, keys, processes } = flags;
+  if (kill === false && survival !== undefined && survival !== 'none') refuse('survival', '--no-kill');
+  const ofFaults =
+    (['faults', 'strikes'] as const).find((name) => flags[name] !== undefined) ??
+    (flags.simulatePowerCut && 'simulatePowerCut');
+  if (ofFaults && (kill === false || survival === 'none'))
+    refuse(ofFaults, `${kill === false ? '--no-kill' : '--survival none'}, which injects no fault`);
+  if (question === undefined) return;
+  if (curves === false && rate !== undefined && (p99 ?? keys) === undefined)
+    refuse('rate', "--no-curves, which skips a question's load at that rate");
+  if (processes !== undefined)
+    throw new VarveError(
+      'INVALID_CONFIG',
+      "--processes: a question's producers share one process: add --preset default",
+    );
 }
 
 /** `minInsync` as it is typed: `--min-insync`. */

@@ -92,19 +92,7 @@ export function strikesOf(plan: BenchPlan): Strike[] {
       }
     }
   }
-  const sorted = ranked.sort((a, b) => a.rank - b.rank).map(({ strike }) => strike);
-  return plan.oneChange ? [...new Set([...firstStrikes(sorted), ...sorted])] : sorted;
-}
-
-/**
- * The fault tests that run first, so that the main table can be shown early: an isolated leader, which shows what acks below 'all' can
- * lose, and a power cut of all nodes with the safest flush mode and with flush=none.
- */
-export function firstStrikes(strikes: readonly Strike[]): Strike[] {
-  const of = (fault: Fault): Strike[] => strikes.filter((one) => one.fault === fault && one.rate === 'high');
-  const powerCuts = of('power-all');
-  const weakest = powerCuts.find(({ cells }) => cells[0]!.flush === 'none');
-  return [...new Set([of('cut-off')[0], powerCuts[0], weakest])].filter((one) => one !== undefined);
+  return ranked.sort((a, b) => a.rank - b.rank).map(({ strike }) => strike);
 }
 
 /**

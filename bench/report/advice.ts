@@ -10,9 +10,9 @@ import { environmentLabel } from '../plan/environments.js';
 import { type CellSettings, type Change, changesOf, referencesOf } from '../plan/plan.js';
 import type { Answer, BenchResult, UnansweredResult, Verdict } from '../result/result.js';
 import { type Figures, figuresOf, type Report, reportOf } from './figures.js';
-import { costSentences } from './row-comparisons.js';
+import { comparisonText, isOfBatching, rowChangesOf } from './row-comparisons.js';
 import { listedSettings } from './row-settings.js';
-import { riskSentences, type SafetyCosts, safetyCosts } from './safety-cost.js';
+import { riskSentences, safetyCosts } from './safety-cost.js';
 import { kafkaSentence } from './steady-figures.js';
 import { batchingVerdict, codecVerdict, settingsOf } from './workload-advice.js';
 
@@ -29,6 +29,7 @@ const NOT_COMPARED = {
   choice: 'no advice',
   reason: 'No other was compared: give --batch, --linger or --compression several values.',
 };
+const INVALID = { choice: 'no advice', reason: 'The run is invalid, so it says nothing about speed.' };
 const DURABILITY_QUESTION = 'Which acks and flush?';
 const BATCHING_QUESTION = 'Which batch size and linger?';
 
@@ -55,7 +56,7 @@ export function candidatesOf(result: Report): Candidates[] {
 
 export function adviceFor(
   unanswered: UnansweredResult,
-): Pick<BenchResult, 'answers' | 'advice' | 'recommendation' | 'clientSettings'> {
+): Pick<BenchResult, 'answers' | 'advice' | 'recommendation' | 'clientSettings' | 'costs'> {
   const result = reportOf(unanswered);
   if (result.failed || result.distortions) return { answers: [], advice: [] };
   const environments = candidatesOf(result);
@@ -66,11 +67,14 @@ export function adviceFor(
       ...choose(one),
     })),
   });
-  const blocks = result.workloadAdvice ? settingsOf(result.workloadAdvice) : [];
+  const advice = result.valid ? result.workloadAdvice : undefined;
+  const unadvised = result.valid ? NOT_COMPARED : INVALID;
+  const blocks = advice ? settingsOf(advice) : [];
+  const costs = rowChangesOf(result).flatMap((change) => change.costs);
   const answers = [
     answer(DURABILITY_QUESTION, (one) => durability(result, one)),
-    answer(BATCHING_QUESTION, () => batching(result, blocks)),
-    answer('Which codec?', () => codec(result)),
+    answer(BATCHING_QUESTION, () => batching(advice, blocks, unadvised)),
+    answer('Which codec?', () => codec(advice, unadvised)),
   ];
   const choices = environments.map(
     ({ reference }, i) =>
@@ -81,6 +85,9 @@ export function adviceFor(
     advice: answers.flatMap(({ verdicts }) => verdicts.map(verdictText)),
     recommendation: choices.join(' '),
     clientSettings: blocks,
+    ...(costs.length > 0 && {
+      costs: costs.map(({ settings, base, writers, comparison }) => ({ settings, base, writers, comparison })),
+    }),
   };
 }
 
@@ -102,7 +109,7 @@ export function shownAnswers(result: Report<BenchResult>): ShownAnswer[] {
       const { choice } = verdicts[0]!;
       if (question !== DURABILITY_QUESTION) return { question, choice, reasons: reasonsOf(verdicts) };
       if (costs === undefined) return { question, choice, reasons: [...reasonsOf(verdicts), kafkaSentence(result)] };
-      const compared = costsOf(result, costs);
+      const compared = costsOf(result);
       const rows = costs.rows.map(({ settings }) => settings);
       const isOnKafka = rows[0]!.environment === 'kafka';
       const isOfDurability = listedSettings(rows).some(({ name }) => name === 'acks');
@@ -116,9 +123,12 @@ export function shownAnswers(result: Report<BenchResult>): ShownAnswer[] {
     });
 }
 
-/** An invalid run draws no conclusion from its speeds. */
-function costsOf({ valid, plan }: Report, costs: SafetyCosts): string[] {
-  return valid ? costSentences(costs, plan.mainTableOnly === true) : ['The run is invalid, so it states no cost.'];
+/** A preset compares batch sizes and codecs in a table of their own. */
+function costsOf(result: Report): string[] {
+  if (!result.valid) return [INVALID.reason];
+  return rowChangesOf(result)
+    .filter((change) => result.plan.mainTableOnly || !isOfBatching(change))
+    .map(comparisonText);
 }
 
 /** A reason that holds in every environment stands once. */
@@ -146,33 +156,33 @@ function durability(result: Report, { reference, acks, flush }: Candidates): Cho
   const isSafe = reference.settings.acks === 'all' && (isKafka || reference.settings.flush === 'sync');
   const costs = safetyCosts(result);
   if (costs && costs.rows[0]!.settings.environment === reference.settings.environment)
-    return { ...safe, reason: [...costsOf(result, costs), riskSentences(result, costs)].join(' ') };
+    return { ...safe, reason: [...costsOf(result), riskSentences(result, costs)].join(' ').replaceAll('\n', ' ') };
   const others = (['flush', 'acks'] as const).flatMap((change) => {
     const [{ one, settings } = reference] = { acks, flush }[change];
     return one && one !== reference.one ? `${milliseconds(one.p50Ms!)} ms with ${changeText(change, settings)}` : [];
   });
-  if (!isSafe || reference.one === undefined)
+  if (!isSafe || !result.valid || reference.one === undefined)
     return { ...safe, reason: 'Anything weaker can lose acknowledged records.' };
   const against = others.length === 0 ? '' : `, against ${others.join(' and ')}, which can lose records`;
   return { ...safe, reason: `One write takes ${milliseconds(reference.one.p50Ms!)} ms${against}.` };
 }
 
-function batching({ workloadAdvice: advice }: Report, blocks: readonly SettingsBlock[]): Choice {
+function batching(advice: Advice | undefined, blocks: readonly SettingsBlock[], unadvised: typeof INVALID): Choice {
   const { batchBytes, lingerMs } = advice?.clients.varve.settings ?? CLIENT_DEFAULTS.varve;
   const java = advice?.clients.java.settings ?? CLIENT_DEFAULTS.java;
   const block = blocks.find(({ name }) => name === 'java');
   const limits = `${block?.text}\n${block?.secondStep?.text}`.match(/^(buffer\.memory|max\.request\.size)=.*/gm);
   return {
-    ...(advice ? batchingVerdict(advice) : NOT_COMPARED),
+    ...(advice ? batchingVerdict(advice) : unadvised),
     varve: `batchBytes: ${batchBytes}, lingerMs: ${lingerMs}`,
     kafka: [`batch.size=${java.batchBytes}`, `linger.ms=${java.lingerMs}`, ...(limits ?? [])].join('\n'),
   };
 }
 
-function codec({ workloadAdvice: advice }: Report): Choice {
+function codec(advice: Advice | undefined, unadvised: typeof INVALID): Choice {
   const { compression } = advice?.clients[advice.client].settings ?? CLIENT_DEFAULTS.varve;
   return {
-    ...(advice ? codecVerdict(advice) : NOT_COMPARED),
+    ...(advice ? codecVerdict(advice) : unadvised),
     varve: `compression: '${compression}'`,
     kafka: `compression.type=${compression}`,
   };

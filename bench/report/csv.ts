@@ -40,11 +40,12 @@ export function resultCsv(result: BenchResult): string {
   });
 }
 
-function keyOf({ settings, environment, load }: Measurement): Line {
+function keyOf({ settings, environment, load, writers }: Measurement): Line {
   return {
     ...settings,
     batch: settings.batch && batchName(settings.batch),
     environment: environmentLabel(environment),
     load,
+    ...(writers !== undefined && { writers }),
   };
 }

@@ -16,7 +16,7 @@ import {
 } from './loss-tables.js';
 
 export const FAULT_TITLES: Readonly<Record<Fault, string>> = {
-  'cut-off': 'leader isolated,\nthen killed',
+  'cut-off': 'leader cut\noff, killed',
   'power-leader': 'power cut of\nthe leader',
   'kill-leader': 'kill -9 of\nthe leader',
   'power-all': 'power cut of\nall brokers',
@@ -36,7 +36,9 @@ const FAULTS_BY_REACH: readonly (readonly Fault[])[] = [
 export interface Loss {
   /** The whole loss, with `atRate` and the mark of `wasOffline`. */
   readonly text: string;
-  /** The loss without those two. */
+  /** The whole loss without its span. */
+  readonly shortText: string;
+  /** The loss without `atRate` and the mark of `wasOffline`. */
   readonly bareText: string;
   /** @see atOtherRate */
   readonly atRate?: string;
@@ -55,24 +57,26 @@ export function shownFaults(result: Report): Fault[] {
 /** A plain 0 is only for a setting that guarantees it, and that kept its guarantee in every fault, at the stated rate. */
 export function lossOf(result: Report, settings: CellSettings, fault: Fault): Loss {
   const all = faultsOf(result, settings);
-  if (all.some(isViolated)) return { text: VIOLATED, bareText: VIOLATED };
+  if (all.some(isViolated)) return { text: VIOLATED, shortText: VIOLATED, bareText: VIOLATED };
   const injected = all.filter(({ load }) => load === fault);
-  if (injected.length === 0) return { text: NOT_MEASURED, bareText: NOT_MEASURED };
+  if (injected.length === 0) return { text: NOT_MEASURED, shortText: NOT_MEASURED, bareText: NOT_MEASURED };
   const shown = shownFault(injected);
   const { overall, mayLose, wasOffline } = shown;
   const [records, spanMs] = [overall.lost!, overall.lostSpanMs!];
   const atRate = atOtherRate(shown, 'high');
   const stalls = faultKind(fault).nodes === 'leader' && !writesWithoutOneNode(settings);
-  const loss = (rest: string): Loss => ({
-    text: `${whole(records)}${rest}${atRate}${wasOffline ? OFFLINE : ''}${stalls ? STALLS : ''}`,
-    bareText: `${whole(records)}${rest}${stalls ? STALLS : ''}`,
+  const marks = `${atRate}${wasOffline ? OFFLINE : ''}${stalls ? STALLS : ''}`;
+  const loss = (rest: string, span = ''): Loss => ({
+    text: `${whole(records)}${rest}${span}${marks}`,
+    shortText: `${whole(records)}${rest}${marks}`,
+    bareText: `${whole(records)}${rest}${span}${stalls ? STALLS : ''}`,
     atRate,
     wasOffline,
   });
   if (records === 0) return loss(mayLose === 'nothing' ? '' : THIS_TIME);
   // A span that only repeats the length of the test would be taken for a property of the setting.
-  const span = isBoundByTest(fault, settings) ? GROWS : ` (last ${milliseconds(spanMs)} ms)`;
-  return { ...loss(span), amount: { records, spanMs } };
+  const texts = isBoundByTest(fault, settings) ? loss(GROWS) : loss('', ` (last ${milliseconds(spanMs)} ms)`);
+  return { ...texts, amount: { records, spanMs } };
 }
 
 /** Whether the size of a loss is just the length of the isolation, or of the load before the power cut. */
@@ -85,7 +89,7 @@ export function lossNote(result: Report, all: readonly CellSettings[]): string {
   const faults = shownFaults(result);
   if (faults.length === 0) return '';
   const rate = whole(highRateOf(result, all[0]!.recordBytes));
-  const losses = faults.flatMap((fault) => all.map((one) => ({ fault, one, ...lossOf(result, one, fault) })));
+  const losses = faults.flatMap((fault) => all.map((one) => ({ fault, ...lossOf(result, one, fault) })));
   const has = (mark: string): boolean => losses.some(({ text }) => text.includes(mark));
   const grows = (fault: Fault): boolean => losses.some((one) => one.fault === fault && one.text.includes(GROWS));
   const sent = all.some(({ acks }) => acks === 0) ? ' (with acks=0, sent)' : '';
@@ -106,4 +110,16 @@ export function lossNote(result: Report, all: readonly CellSettings[]): string {
     has(STALLS) && `${STALLS} Such a partition takes no writes until the broker is back.`,
   ];
   return [method.filter(Boolean).join(' '), ...marks].filter(Boolean).join('\n');
+}
+
+/** Explains the marks among these settings' losses in a few words. */
+export function lossMarks(result: Report, all: readonly CellSettings[]): string {
+  const texts = shownFaults(result).flatMap((fault) => all.map((one) => lossOf(result, one, fault).text));
+  const meanings = {
+    [GROWS]: 'Grows with the length of the fault.',
+    [OFFLINE]: 'Offline until an operator acted.',
+    [STALLS]: 'No writes until the broker is back.',
+  };
+  const used = Object.entries(meanings).filter(([mark]) => texts.some((text) => text.includes(mark)));
+  return used.map((each) => each.join(' ')).join(' ');
 }

@@ -12,7 +12,7 @@ import type { UnansweredResult } from '../result/result.js';
  * two outputs can disagree.
  */
 type ListedField =
-  | ('cells' | 'floors' | 'comparisons' | 'curves' | 'lightLoads' | 'slowFollower' | 'rankings')
+  | ('cells' | 'floors' | 'comparisons' | 'curves' | 'lightLoads' | 'slowFollower' | 'slicedRates')
   | ('kills' | 'survival' | 'lossByBatching' | 'batchingRisks');
 
 export type Report<Result = UnansweredResult> = Omit<Result, ListedField | 'measurements'> & {
@@ -29,6 +29,18 @@ export function under({ measurements }: Report, load: SettingLoad): SettingMeasu
 
 export function measured(report: Report, load: SettingLoad, settings: CellSettings): SettingMeasurement | undefined {
   return findSetting(under(report, load), settings);
+}
+
+/** The measurement of a load in one of the main table's columns. @param writers undefined for a producer that does not wait */
+export function slicedIn(
+  report: Report,
+  settings: CellSettings,
+  writers: number | undefined,
+): SettingMeasurement | undefined {
+  const column = under(report, writers === undefined ? 'pipelined' : 'writers').filter(
+    (one) => one.writers === writers,
+  );
+  return findSetting(column, settings);
 }
 
 /**

@@ -61,7 +61,7 @@ ${result.plan.sustainedSeconds ? curvesFigure(result) : ''}
 ${costs ? safetyChart(result, costs) : figuresHtml(durability)}
 ${advice ? `<p class="workload">The next two answers have a workload of their own: <b>${escapeHtml(workloadText(advice.workload))}</b></p><p class="soft">${escapeHtml(OWN_WORKLOAD)}</p>` : ''}
 <div class="columns answers">${workloadAnswers.join('')}</div>
-<div class="columns">${advice && answers.length > 0 ? adviceChart(advice) : ''}${besideChart.map(figuresHtml).join('')}</div>
+<div class="columns">${advice && result.valid && answers.length > 0 ? adviceChart(advice) : ''}${besideChart.map(figuresHtml).join('')}</div>
 ${batching.map(figuresHtml).join('\n')}
 ${notice('Warnings', result.warnings, '')}
 ${clientSettings.length > 0 ? `<h2>Settings to paste</h2><div class="columns">${clientSettings.map(settingsHtml).join('')}</div>` : ''}

@@ -25,6 +25,8 @@ export interface TextTable {
 
 export const VIOLATED = 'VIOLATED';
 export const NOT_MEASURED = 'not measured';
+/** A load ran, and none of its records was acknowledged in the measured time. */
+export const NO_SAMPLES = 'no samples';
 export const OFFLINE = '†';
 export const OFFLINE_NOTE = `${OFFLINE} The partition stayed offline until an operator accepted a possible loss.`;
 

@@ -1,18 +1,19 @@
 /** The tables that every report shows beside its answers: throughput and loss by acks, flush, batching and codec. */
 import { limitsText } from '../../harness/emulation/limits.js';
-import { bytes, milliseconds, whole } from '../../harness/report/format.js';
+import { bytes, count, milliseconds, whole } from '../../harness/report/format.js';
 import { environmentLabel } from '../plan/environments.js';
+import { type Column as RateColumn, SLOW_LINK_MBPS } from '../plan/main-table.js';
 import { type CellSettings, durabilitiesOf, referencesOf, remoteOf } from '../plan/plan.js';
 import { variantText } from '../plan/variants.js';
 import { type Measurement, valuesOf } from '../result/measurement.js';
 import { quotable } from '../result/round-marks.js';
 import { changeText } from './advice.js';
+import { batchingTables } from './batching-table.js';
 import { FAULT_TITLES, lossNote, lossOf, shownFaults } from './fault-losses.js';
 import { type Figures, figuresOf, type Report, under } from './figures.js';
-import { NOT_MEASURED, riskTables, type TextTable } from './loss-tables.js';
-import { batchingTables, LIMIT_HEAD, limitText } from './ranking-tables.js';
+import { NO_SAMPLES, NOT_MEASURED, riskTables, type TextTable } from './loss-tables.js';
 import { listedSettings } from './row-settings.js';
-import { NO_ACK, type SafetyCosts, safetyCosts, safetyNote } from './safety-cost.js';
+import { NO_ACK, rateText, type SafetyCosts, safetyCosts, safetyNote } from './safety-cost.js';
 import { steadyRateOf } from './steady-figures.js';
 import { sustainedTable } from './sustained-table.js';
 import { rangeText } from './workload-advice.js';
@@ -23,7 +24,7 @@ const TITLE = 'What acks and flush cost and lose';
 export function overviewTables(result: Report): [TextTable, ...TextTable[]] {
   const costs = safetyCosts(result);
   return [
-    costs ? rankedTable(result, costs) : (sustainedTable(result) ?? durabilityTable(result)),
+    costs ? mainTable(result, costs) : (sustainedTable(result) ?? durabilityTable(result)),
     ...batchingTables(result),
     ...riskTables(result),
   ];
@@ -39,10 +40,11 @@ function besideLosses(
   result: Report,
   settings: readonly CellSettings[],
   columns: readonly Column[],
+  lossText: 'text' | 'shortText' = 'text',
 ): Pick<TextTable, 'title' | 'head' | 'rows' | 'leftColumns'> {
   const losses = shownFaults(result).map((fault) => ({
     title: `records lost:\n${FAULT_TITLES[fault]}`,
-    texts: settings.map((one) => lossOf(result, one, fault).text),
+    texts: settings.map((one) => lossOf(result, one, fault)[lossText]),
   }));
   const listed = listedSettings(settings);
   const all = [
@@ -60,21 +62,61 @@ function besideLosses(
   };
 }
 
-function rankedTable(result: Report, costs: SafetyCosts): TextTable {
-  const { rows } = costs;
+/** The first column of rates names their unit. */
+function rateTitle({ kind, writers }: RateColumn, isFirst: boolean): string {
+  const titles = {
+    writers: `${writers}\n${writers === 1 ? 'writer' : 'writers'}`,
+    pipelined: 'no\nwaiting',
+    java: "Java's\ndefaults",
+    'slow-link': `at ${SLOW_LINK_MBPS}\nMbit/s`,
+  };
+  return `${isFirst ? 'records/s:' : ''}\n${titles[kind]}`;
+}
+
+function rateColumns({ rows, columns }: SafetyCosts): Column[] {
+  return columns.map((column, i) => ({
+    title: rateTitle(column, i === 0),
+    texts: rows.map(({ rates, settings }) =>
+      rates[i] ? rateText(rates[i].measured) : settings.acks === 0 ? NO_ACK : NOT_MEASURED,
+    ),
+  }));
+}
+
+/** The main table with only its rates and losses. */
+export function rateTable(result: Report, costs: SafetyCosts): Omit<TextTable, 'note'> {
+  return besideLosses(
+    result,
+    costs.rows.map((row) => row.settings),
+    rateColumns(costs),
+    'shortText',
+  );
+}
+
+function mainTable(result: Report, costs: SafetyCosts): TextTable {
+  const { rows, columns } = costs;
   const settings = rows.map((row) => row.settings);
   const at = `at ${whole(steadyRateOf(result) ?? 0)}/s:`;
-  const throughputs = rows[0]!.throughputs.flatMap(({ producer }, i) => [
-    { title: `records/s,\n${producer.replace(/ (?=\S+$)/, '\n')}`, texts: rows.map((row) => row.throughputs[i]!.text) },
-    { title: LIMIT_HEAD, texts: rows.map((row) => limitText(row.throughputs[i]!.limitedBy)) },
-  ]);
+  // A batch's size is only its limit, so the table says what the producer that does not wait has put into one.
+  const asksOfBatches = listedSettings(settings).some(({ name }) => name === 'batch' || name === 'lingerMs');
+  const pipelined = columns.findIndex(({ kind }) => kind === 'pipelined');
+  const perBatch = rows.map(({ rates }) => rates[pipelined]!.measured?.overall?.recordsPerBatch);
+  const speeds = [
+    ...rateColumns(costs),
+    ...(asksOfBatches
+      ? [
+          {
+            title: 'no waiting:\nrecords\nper batch',
+            texts: perBatch.map((one) => (one === undefined ? NO_SAMPLES : count(one))),
+          },
+        ]
+      : []),
+  ];
   const table = besideLosses(result, settings, [
-    { title: 'one write\nat a time:\np50', texts: rows.map(({ write }) => write?.text ?? NO_ACK) },
-    ...throughputs,
+    ...speeds,
     { title: `${at}\np50 until\nthe ack`, texts: rows.map(({ ackP50 }) => ackP50?.text) },
     { title: `${at}\np50 until\nconsumed`, texts: rows.map(({ consumerP50 }) => consumerP50?.text) },
   ]);
-  return { ...table, breakColumn: table.leftColumns + 1 + throughputs.length, note: safetyNote(result, costs) };
+  return { ...table, breakColumn: table.leftColumns + speeds.length, note: safetyNote(result, costs) };
 }
 
 function durabilityTable(result: Report): TextTable {
@@ -120,7 +162,8 @@ function throughputText({ peak }: Figures): string | undefined {
 }
 
 function latencyText(p50Ms: number | undefined, p99Ms: number | undefined): string | undefined {
-  return p50Ms === undefined ? undefined : `${milliseconds(p50Ms)}/${milliseconds(p99Ms!)}`;
+  if (p50Ms === undefined) return undefined;
+  return p50Ms === 0 ? NO_SAMPLES : `${milliseconds(p50Ms)}/${milliseconds(p99Ms!)}`;
 }
 
 function noteOf(result: Report, settings: readonly CellSettings[]): string {

@@ -12,7 +12,7 @@ import {
   type PlanStep,
   showsCellRates,
 } from '../plan/plan.js';
-import { isRanked } from '../plan/rankings.js';
+import { hasMainTable } from '../plan/main-table.js';
 import { batchingStrikes, type PacedStrike, type Strike, strikesOf } from '../plan/strikes.js';
 import { variantText } from '../plan/variants.js';
 import { groupBy, worstOf } from '../result/losses.js';
@@ -27,7 +27,7 @@ export function intentionOf(plan: BenchPlan): string {
     ? `${counted(cellsOf(plan).length, 'setting')} × ${counted(plan.rounds, 'round')}${plan.extraRounds ? ' or more' : ''} of ${plan.seconds} s`
     : `the speed of ${plan.mainTableOnly ? counted(cellsOf(plan).length, 'setting') : 'each setting'}`;
   const records = `records of ${plan.recordBytes.map(bytes).join(' and ')}, seed ${plan.seed}`;
-  if (isRanked(plan)) return `varve bench: ${measured}, and ${counted(faults, 'fault')} of nodes; ${records}`;
+  if (hasMainTable(plan)) return `varve bench: ${measured}, and ${counted(faults, 'fault')} of nodes; ${records}`;
   const sustained = plan.sustainedSeconds && `${plan.sustainedSeconds} s at each of ${CURVE_LOADS.length} rates`;
   const then = sustained && faults === 0 ? sustained : `${counted(faults, 'fault')} of nodes`;
   return `varve bench: ${measured}, then ${then}; ${records}`;

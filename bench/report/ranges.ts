@@ -1,5 +1,5 @@
 /** A figure as the range of its rounds, and the comparisons that such ranges allow. */
-import { count, milliseconds } from '../../harness/report/format.js';
+import { milliseconds } from '../../harness/report/format.js';
 import { median } from '../../harness/statistics.js';
 
 /** Times whose medians are within this factor count as equal. The ranges of a few rounds can lie apart by chance. */
@@ -15,10 +15,6 @@ export interface Ranged {
 /** Formats the lowest and the highest of some values, or one figure if both look the same. */
 export function spanText(values: readonly number[], format: (value: number) => string): string {
   return [...new Set([Math.min(...values), Math.max(...values)].map(format))].join('–');
-}
-
-export function rangedRate(rounds: readonly number[]): Ranged {
-  return ranged(rounds, spanText(rounds, count));
 }
 
 /** Undefined if the time was not measured. */

@@ -1,92 +1,173 @@
-/**
- * Says what a setting costs, by comparing two rows of the main table that differ in nothing else. A difference is stated only if every round
- * had it, and a limit that makes it look smaller is named.
- */
-import { whole } from '../../harness/report/format.js';
-import { compareRates } from '../result/rankings.js';
-import type { Limit } from '../result/result.js';
-import { extraTime, type Ranged, spanText } from './ranges.js';
-import { differences, listedSettings, type RowSetting } from './row-settings.js';
-import type { SafetyCosts, SettingCost, Throughput } from './safety-cost.js';
+/** Says what a setting costs, by comparing the recommended row with each row that differs from it in nothing else. */
+import { count } from '../../harness/report/format.js';
+import type { Interval } from '../../harness/statistics.js';
+import { NODES } from '../cluster/cluster.js';
+import { type Column, columnsOf, mainRows, SLOW_LINK_MBPS, type SlicedLoad } from '../plan/main-table.js';
+import { type BenchPlan, type CellSettings, cellName } from '../plan/plan.js';
+import type { SettingMeasurement } from '../result/measurement.js';
+import {
+  compareRates,
+  isInPercent,
+  percentOf,
+  type RateComparison,
+  type Rates,
+  SAME_WITHIN_PERCENT,
+} from '../result/rate-comparison.js';
+import type { Limit, RateCost } from '../result/result.js';
+import { type Report, slicedIn } from './figures.js';
+import { differences, type RowSetting } from './row-settings.js';
 
-/** With more pairs than this, only those with the first row are put into words. */
-const SENTENCES_MAX = 6;
+/** These settings make a writer wait longer and send no more, so only a producer that does not wait can judge them. */
+const OF_BATCHING: readonly RowSetting['name'][] = ['batch', 'lingerMs', 'compression'];
 
-/** The limits that cap throughput whatever the setting is. */
-const CAPS: Readonly<Partial<Record<Limit, string>>> = {
+export const LIMIT_NAMES: Readonly<Record<Limit, string>> = {
   network: 'the network',
   disk: 'the disk',
-  client: "the client's CPU",
-  node: "the brokers' CPU",
+  client: "the producer's CPU",
+  node: "this machine's CPU",
+  cluster: 'the cluster',
 };
 
-export interface RowPair {
+/** Two rows' rates in one column. */
+export interface ColumnCost extends RateCost {
+  readonly column: Column;
+  readonly measured: readonly [subject: SettingMeasurement | undefined, base: SettingMeasurement | undefined];
+}
+
+/** One change of the recommended row. */
+export interface RowChange {
   readonly changed: RowSetting;
   /** The row whose cost is stated. */
-  readonly subject: SettingCost;
-  readonly base: SettingCost;
+  readonly subject: CellSettings;
+  readonly base: CellSettings;
+  readonly costs: readonly ColumnCost[];
 }
 
-/**
- * The pairs of rows that a report compares. A preset takes two steps from Kafka's acks=1 to the safest setting: first acks, then the fsync.
- * A question compares each value of a list with the first.
- */
-export function comparedPairs({ rows }: SafetyCosts, isQuestion: boolean): RowPair[] {
-  const pairs = rows.flatMap((later, i) => {
-    const single = rows.slice(0, i).flatMap((earlier): RowPair[] => {
-      const [changed, ...more] = differences(earlier.settings, later.settings);
-      if (changed === undefined || more.length > 0) return [];
-      // Acks and flush are listed with the safest first, and it is safety that has a cost.
-      const isSafety = changed.name === 'acks' || changed.name === 'flush';
-      return [isSafety ? { changed, subject: earlier, base: later } : { changed, subject: later, base: earlier }];
-    });
-    return single.filter((pair) => pair === single.find(({ changed }) => changed === pair.changed));
-  });
-  if (isQuestion)
-    return pairs.length <= SENTENCES_MAX
-      ? pairs
-      : pairs.filter(({ subject, base }) => [subject, base].includes(rows[0]!));
-  const acknowledged = pairs.filter(({ base }) => base.settings.acks !== 0);
-  const ofAcks = acknowledged.findLast(({ changed }) => changed.name === 'acks');
-  const ofFlush = acknowledged.findLast(({ changed, subject }) => changed.name === 'flush' && subject === rows[0]);
-  return [ofAcks, ofFlush].filter((pair) => pair !== undefined);
+export function isOfBatching({ changed }: RowChange): boolean {
+  return OF_BATCHING.includes(changed.name);
 }
 
-/** One sentence for each pair of rows. */
-export function costSentences(costs: SafetyCosts, isQuestion: boolean): string[] {
-  const all = costs.rows.map(({ settings }) => settings);
-  const varied = listedSettings(all).filter(({ value }) => new Set(all.map(value)).size > 1);
-  return comparedPairs(costs, isQuestion).map(({ changed, subject, base }) => {
-    const [own, other] = [subject, base].map(({ settings }) => changed.phrase(settings)) as [string, string];
-    const shared = varied.filter((one) => one !== changed && one.value(subject.settings) === one.value(base.settings));
-    const both =
-      shared.length === 0 ? '' : `, both with ${shared.map(({ phrase }) => phrase(base.settings)).join(' and ')}`;
-    const findings = [
-      ...(subject.write && base.write ? [timeChange(subject.write, base.write)] : []),
-      ...subject.throughputs.map((one, i) => rateChange(one, base.throughputs[i]!, own, other)),
+/** The first row has the safest acks and flush, and the first value of every other list. Three replicas are preferred to that. */
+function recommendedRow(plan: BenchPlan): CellSettings {
+  const rows = mainRows(plan);
+  const isUsual = (row: CellSettings): boolean =>
+    row.replicas === NODES && differences(row, rows[0]!).every(({ name }) => name === 'replicas');
+  return rows.find(isUsual) ?? rows[0]!;
+}
+
+/** An invalid run has none, since it draws no conclusion from its speeds. */
+export function rowChangesOf(report: Report): RowChange[] {
+  const columns = columnsOf(report.plan);
+  const pipelined = columns.find(({ kind }) => kind === 'pipelined');
+  if (pipelined === undefined || !report.valid) return [];
+  const recommended = recommendedRow(report.plan);
+  return pipelined.loads.flatMap(({ row }): RowChange[] => {
+    const [changed, ...more] = differences(recommended, row);
+    if (changed === undefined || more.length > 0) return [];
+    // It is safety that has a cost.
+    const isSafer = changed.name === 'acks' || changed.name === 'flush' || row.replicas! < recommended.replicas!;
+    const [subject, base] = isSafer ? [recommended, row] : [row, recommended];
+    const judging = columns.filter(({ kind }) =>
+      kind === 'slow-link' ? changed.name === 'compression' : kind !== 'writers' || !OF_BATCHING.includes(changed.name),
+    );
+    return [
+      { changed, subject, base, costs: judging.flatMap((column) => costIn(report, column, subject, base) ?? []) },
     ];
-    return `${own} instead of ${other}${both}: ${findings.join('; ')}.`;
   });
 }
 
-function timeChange(subject: Ranged, base: Ranged): string {
-  const [more, less] = [extraTime(subject, base), extraTime(base, subject)];
-  if (more !== undefined) return `one write took ${more} longer`;
-  return less === undefined ? 'no clear change for one write' : `one write took ${less} less`;
+export function loadOf({ loads }: Column, row: CellSettings): SlicedLoad | undefined {
+  return loads.find((load) => cellName(load.row) === cellName(row));
 }
 
-function rateChange(subject: Throughput, base: Throughput, own: string, other: string): string {
-  const load = `with ${subject.producer}`;
-  const verdict = compareRates(subject.rates, base.rates);
-  if (verdict === 'undecided') return `too noisy to compare records/s ${load}`;
-  const [subjectCap, baseCap] = [subject, base].map(({ limitedBy }) => limitedBy && CAPS[limitedBy]);
-  const percents = subject.rates.map((rate, round) => 100 * (rate / base.rates[round]! - 1));
-  const sizes = percents.map(Math.abs);
-  const sharedCap = subjectCap !== undefined && subjectCap === baseCap ? ` (${subjectCap} limited both)` : '';
-  if (verdict === 'same')
-    return `the same records/s ${load}, within ${Math.max(1, Math.ceil(Math.max(...sizes)))}\u00a0%${sharedCap}`;
-  const isSlower = percents[0]! < 0;
-  const [fasterCap, faster] = isSlower ? [baseCap, other] : [subjectCap, own];
-  const cap = sharedCap || (fasterCap ? ` (${fasterCap} limited ${faster}, so the gap can be larger)` : '');
-  return `${spanText(sizes, whole)}\u00a0% ${isSlower ? 'fewer' : 'more'} records/s ${load}${cap}`;
+/** @returns undefined unless the column has both rows */
+function costIn(
+  report: Report,
+  column: Column,
+  subjectRow: CellSettings,
+  baseRow: CellSettings,
+): ColumnCost | undefined {
+  const [settings, base] = [loadOf(column, subjectRow)?.settings, loadOf(column, baseRow)?.settings];
+  if (settings === undefined || base === undefined) return undefined;
+  const { writers } = column;
+  const measured = [slicedIn(report, settings, writers), slicedIn(report, base, writers)] as const;
+  return {
+    settings,
+    base,
+    writers,
+    comparison: compareRates(ratesOf(measured[0]), ratesOf(measured[1])),
+    column,
+    measured,
+  };
+}
+
+function ratesOf(measurement: SettingMeasurement | undefined): Rates {
+  return {
+    rates: measurement?.rounds.map(({ metrics }) => metrics.recordsPerSecond) ?? [],
+    limitedBy: measurement?.limitedBy,
+  };
+}
+
+/** Such as `acks=all instead of acks=1`. */
+export function changeName({ changed, subject, base }: RowChange): string {
+  return `${changed.phrase(subject)} instead of ${changed.phrase(base)}`;
+}
+
+export function columnName({ kind, writers }: Column): string {
+  if (kind === 'writers') return `${writers} writer${writers === 1 ? '' : 's'}`;
+  if (kind === 'slow-link') return `no waiting, at ${SLOW_LINK_MBPS} Mbit/s`;
+  return kind === 'java' ? "no waiting, Java's defaults" : 'no waiting';
+}
+
+/** The change, and a line for each column. */
+export function comparisonText(change: RowChange): string {
+  const lines = change.costs.map((cost) => `${columnName(cost.column)}: ${costText(change, cost.comparison)}`);
+  const ofCodec = change.changed.name === 'compression' ? codecTexts(change) : [];
+  return `${changeName(change)}:\n${[...lines, ...ofCodec].join(';\n')}.`;
+}
+
+/** The bytes that a codec saves, and the producer's CPU that it takes. Empty if either row had no samples. */
+export function codecTexts({ costs }: RowChange): string[] {
+  const [subject, base] = costs.find(({ column }) => column.kind === 'pipelined')!.measured.map((one) => one?.overall);
+  if (subject === undefined || base === undefined) return [];
+  const percent = percentOf(base.compressionRatio! / subject.compressionRatio!);
+  return [
+    `${Math.abs(percent)}\u00a0% ${percent > 0 ? 'more' : 'fewer'} bytes`,
+    `${count(subject.clientCpuUsPerRecord!)} instead of ${count(base.clientCpuUsPerRecord!)}\u00a0µs of the producer's CPU per record`,
+  ];
+}
+
+export function costText({ changed, subject, base }: RowChange, comparison: RateComparison): string {
+  switch (comparison.verdict) {
+    case 'too-few-pairs':
+      return 'too few rounds with samples to compare';
+    case 'same':
+      return `the same records/s, within ${SAME_WITHIN_PERCENT}\u00a0%`;
+    case 'unclear': {
+      const { low, high } = comparison.interval;
+      return `no clear change (${-percentOf(low)}\u00a0% fewer to ${percentOf(high)}\u00a0% more records/s)`;
+    }
+    case 'capped':
+      return `cannot tell, since ${LIMIT_NAMES[comparison.limit]} limited both`;
+    case 'differs':
+      return gapText(comparison.interval, (least, most) => `${least}–${most}`);
+    case 'at-least': {
+      const faster = changed.phrase(comparison.interval.low > 1 ? subject : base);
+      return `at least ${gapText(comparison.interval, String)}, as ${LIMIT_NAMES[comparison.limit]} limited ${faster}`;
+    }
+  }
+}
+
+/** @param interval it does not include 1 */
+function gapText(interval: Interval, range: (least: number, most: number) => string): string {
+  const { low, high } = interval;
+  if (isInPercent(interval)) {
+    return low > 1
+      ? `${range(percentOf(low), percentOf(high))}\u00a0% more records/s`
+      : `${range(-percentOf(high), -percentOf(low))}\u00a0% fewer records/s`;
+  }
+  const inverse = (ratio: number): number => Number((1 / ratio).toPrecision(2));
+  return low > 1
+    ? `${range(low, high)} times the records/s`
+    : `${range(inverse(high), inverse(low))} times fewer records/s`;
 }

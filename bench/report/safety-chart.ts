@@ -1,4 +1,4 @@
-/** The page's first picture: each acks and flush setting's cost and loss as bars. Each part is as wide as a phone. */
+/** The page's first picture: each setting's rate against the writers, and its loss and latency as bars. Each part is as wide as a phone. */
 import * as Plot from '@observablehq/plot';
 import { escapeHtml } from '../../harness/report/elements.js';
 import { whole } from '../../harness/report/format.js';
@@ -8,9 +8,9 @@ import { FAULT_TITLES, lossNote, lossOf, shownFaults } from './fault-losses.js';
 import type { Report } from './figures.js';
 import { NOT_MEASURED, OFFLINE } from './loss-tables.js';
 import type { Ranged } from './ranges.js';
-import { limitText } from './ranking-tables.js';
 import { listedSettings, rowLabel } from './row-settings.js';
 import { NO_ACK, type SafetyCosts, speedNote } from './safety-cost.js';
+import { writersChart } from './writers-chart.js';
 import { followerDelayMs, slowFollowerNote, slowFollowerRows, steadyRateOf } from './steady-figures.js';
 
 const LABEL_WIDTH = 116;
@@ -51,13 +51,15 @@ export function safetyChart(result: Report, costs: SafetyCosts): string {
       label: isOfDurability ? rowLabel(listed, settings) : listed.map(({ value }) => value(settings)).join(', '),
     }),
   );
-  const of = (name: 'write' | 'ackP50' | 'consumerP50'): Bar[] =>
+  const of = (name: 'ackP50' | 'consumerP50'): Bar[] =>
     costs.rows.map((row) => row[name] ?? plainBar(0, row.settings.acks === 0 ? NO_ACK : NOT_MEASURED));
   const rate = steadyRateOf(result);
   const parts = [
-    part('Records/s, and what limited them', 'var(--sync)', rows, throughputColumns(costs)),
+    writersChart(
+      costs,
+      rows.map(({ label }) => label),
+    ),
     lossPart(result, rows),
-    part('One write at a time', 'var(--sync)', rows, scaled({ 'p50 until\nthe ack': of('write') })),
     rate === undefined
       ? ''
       : part(
@@ -75,14 +77,6 @@ export function safetyChart(result: Report, costs: SafetyCosts): string {
   )}`;
   return `<figure class="safety">${parts.join('')}<figcaption class="note">${escapeHtml(caption)}</figcaption></figure>
 <p class="note method">${escapeHtml(speedNote(result, costs))}</p>`;
-}
-
-function throughputColumns({ rows }: SafetyCosts): Column[] {
-  const columns = rows[0]!.throughputs.map(({ producer }, i): [string, Bar[]] => [
-    `with\n${producer}`,
-    rows.map(({ throughputs }) => ({ ...throughputs[i]!, detail: limitText(throughputs[i]!.limitedBy) })),
-  ]);
-  return narrowed(scaled(Object.fromEntries(columns)));
 }
 
 /** Leaves room after each bar for its detail. */

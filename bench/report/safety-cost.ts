@@ -1,100 +1,82 @@
-/**
- * The figures of the main table's rows, and the note that says how they were measured. A producer that waits for each record pays for a
- * setting in latency, and one that does not wait pays in throughput.
- */
-import { whole } from '../../harness/report/format.js';
+/** The figures of the main table's rows, and the note that says how they were measured. */
+import { count, whole } from '../../harness/report/format.js';
 import { hardwareText } from '../plan/environments.js';
 import type { Fault } from '../plan/fault.js';
+import { type Column, columnsOf, mainRows, pairsOf } from '../plan/main-table.js';
 import { BATCHES_IN_FLIGHT, type CellSettings } from '../plan/plan.js';
-import { rankedWindow } from '../plan/rankings.js';
-import { valuesOf } from '../result/measurement.js';
-import type { Ranking } from '../result/rankings.js';
-import type { Limit } from '../result/result.js';
+import type { SettingMeasurement } from '../result/measurement.js';
+import { CONFIDENCE } from '../result/rate-comparison.js';
 import { lossNote, lossOf, shownFaults } from './fault-losses.js';
-import { faultsOf, measured, type Report } from './figures.js';
-import { type Ranged, rangedRate, rangedTime } from './ranges.js';
-import { limitNote, rankingsIn, roundsText } from './ranking-tables.js';
+import { faultsOf, measured, type Report, slicedIn, under } from './figures.js';
+import { NO_SAMPLES } from './loss-tables.js';
+import { columnName, LIMIT_NAMES, loadOf } from './row-comparisons.js';
 import { batchSizeText, equalSettingsText, listedSettings } from './row-settings.js';
 import { type SteadyFigures, steadyFigures, steadyRateOf } from './steady-figures.js';
 
 export const NO_ACK = 'no ack';
 
-/** The records per second of one producer that does not wait. */
-export interface Throughput extends Ranged {
-  /** What tells this column's producer from the other's, such as `16 KiB batches`. */
-  readonly producer: string;
-  readonly rates: readonly number[];
-  readonly limitedBy: Limit | undefined;
-}
-
 export interface SettingCost extends SteadyFigures {
   readonly settings: CellSettings;
-  /** One write's median latency in each round. Undefined for acks=0, which has nothing to wait for. */
-  readonly write: Ranged | undefined;
-  /** One for each of `SafetyCosts.columns`. */
-  readonly throughputs: readonly Throughput[];
+  /** One for each of `SafetyCosts.columns`; undefined if the column has no load for this row. */
+  readonly rates: readonly ({ readonly measured: SettingMeasurement | undefined } | undefined)[];
 }
 
 export interface SafetyCosts {
   /** The safest setting is the first. */
   readonly rows: readonly SettingCost[];
-  /** The loads of the throughput columns: large batches, and then the Java client's if that was measured. */
-  readonly columns: readonly Ranking[];
+  readonly columns: readonly Column[];
 }
 
-/** Undefined if the run did not rank its settings. */
+/** Undefined if the run has not measured a main table. */
 export function safetyCosts(result: Report): SafetyCosts | undefined {
-  const columns = rankingsIn(result, 'pipelined', 'small-batches');
-  if (columns[0] === undefined) return undefined;
-  const rows = columns[0].rows.map(
-    ({ settings }, i): SettingCost => ({
+  const { plan } = result;
+  if (under(result, 'pipelined').length + under(result, 'writers').length === 0) return undefined;
+  // In a preset, the slow link belongs to the table of batch sizes and codecs.
+  const columns = columnsOf(plan).filter(({ kind }) => kind !== 'slow-link' || plan.mainTableOnly);
+  const rows = mainRows(plan).map(
+    (settings): SettingCost => ({
       settings,
       ...steadyFigures(measured(result, 'steady', settings)),
-      write: rangedTime(valuesOf(measured(result, 'one-write', settings), 'p50Ms')),
-      throughputs: columns.map((column) => {
-        const { rates, limitedBy } = column.rows[i]!;
-        return { ...rangedRate(rates), rates, limitedBy, producer: producerName(column, columns) };
+      rates: columns.map((column) => {
+        const load = loadOf(column, settings);
+        return load && { measured: slicedIn(result, load.settings, column.writers) };
       }),
     }),
   );
   return { rows, columns };
 }
 
-function followsJava({ rows }: Ranking): boolean {
-  const { client, environment } = rows[0]!.settings;
-  return client === 'java' || environment === 'kafka';
+/** The median of a load's slices. */
+export function rateText(load: SettingMeasurement | undefined): string {
+  return load === undefined ? NO_SAMPLES : count(load.overall!.recordsPerSecond!);
 }
 
-/** A column is named after what tells it from the other: its batch size, or else its producer. */
-function producerName(column: Ranking, columns: readonly Ranking[]): string {
-  const { settings } = column.rows[0]!;
-  const hasOwnSize = new Set(columns.map((one) => one.rows[0]!.settings.batch)).size === columns.length;
-  if (hasOwnSize) return settings.batch === 'record' ? 'no batching' : `${batchSizeText(settings)} batches`;
-  if (new Set(columns.map(followsJava)).size > 1) return followsJava(column) ? "Java's rules" : "Varve's producer";
-  return column.subject === 'pipelined' ? 'the first load' : 'the second load';
-}
-
-/** Describes the producer of a throughput column. Whatever a row lists is left out. */
-function producerText(column: Ranking, { columns }: SafetyCosts): string {
-  const rows = column.rows.map(({ settings }) => settings);
-  const first = rows[0]!;
+/** Describes the producer of a column without writers. Whatever a row lists is left out. */
+function producerText(column: Column, rows: readonly CellSettings[]): string {
+  const loads = rows.flatMap((row) => loadOf(column, row) ?? []);
+  const first = loads[0]!.settings;
   const { partitions = 1, lingerMs = 0 } = first;
   const isListed = (name: string): boolean => listedSettings(rows).some((one) => one.name === name);
-  const hasJavaRules = followsJava(column);
-  const name = producerName(column, columns);
-  const windows = new Set(rows.map((row) => rankedWindow({ ...column, settings: rows }, row)));
-  const inFlight =
-    windows.size > 1
-      ? `up to ${BATCHES_IN_FLIGHT} batches in flight per partition`
-      : `up to ${whole([...windows][0]!)} records in flight`;
+  const hasJavaRules = first.environment === 'kafka';
   const facts = [
     hasJavaRules ? "a producer with the rules of Kafka's Java client" : "Varve's own producer",
     !isListed('partitions') && `${partitions} partition${partitions === 1 ? '' : 's'}`,
-    !isListed('batch') && !name.includes('batch') && `batches of ${batchSizeText(first)}`,
+    !isListed('batch') && `batches of up to ${batchSizeText(first)}`,
     !isListed('lingerMs') && `linger.ms=${lingerMs}`,
-    hasJavaRules ? `${BATCHES_IN_FLIGHT} requests in flight per broker` : inFlight,
+    hasJavaRules
+      ? `${BATCHES_IN_FLIGHT} requests in flight per broker`
+      : `up to ${whole(Math.max(...loads.map(({ window }) => window)))} records in flight`,
   ];
-  return `${name[0]!.toUpperCase()}${name.slice(1)}: ${facts.filter(Boolean).join(', ')}.`;
+  return `${columnName(column).replace('no', 'No')}: ${facts.filter(Boolean).join(', ')}.`;
+}
+
+/** Names the columns in which a limit held some row. Any other load waited for its acknowledgements. */
+function limitsText({ rows, columns }: SafetyCosts): string {
+  const sentences = Object.entries(LIMIT_NAMES).flatMap(([limit, name]) => {
+    const held = columns.filter((_, i) => rows.some(({ rates }) => rates[i]?.measured?.limitedBy === limit));
+    return held.length === 0 ? [] : `Limited by ${name} in some rows: ${held.map(columnName).join('; ')}.`;
+  });
+  return sentences.join(' ');
 }
 
 /** The note under the main table, with a line for each subject. */
@@ -108,15 +90,18 @@ export function speedNote(result: Report, costs: SafetyCosts): string {
   const { rows, columns } = costs;
   const settings = rows.map((row) => row.settings);
   const rate = steadyRateOf(result);
-  const steady = rate === undefined ? '' : ` At ${whole(rate)} records/s: it is paced, and a consumer reads.`;
-  const firstProducer = rows[0]!.throughputs[0]!.producer;
+  const steady =
+    rate === undefined ? '' : ` At ${whole(rate)} records/s, that producer is paced, and a consumer reads.`;
+  const ofEach = settings.some(({ producers = 1 }) => producers > 1) ? ' Each producer has that many.' : '';
   const lines = [
     equalSettingsText(result.plan, settings),
     flushText(settings),
-    ...columns.map((column) => producerText(column, costs)),
-    `Records/s are at full speed, and count replicated records. ${limitNote(rows.flatMap((row) => row.throughputs))}`,
-    `The p50s${shownFaults(result).length > 0 ? ' and losses' : ''} use the producer of "${firstProducer}". One write: it waits for each ack.${steady}`,
-    `${roundsText(...columns.map((one) => one.rows[0]!.rates.length))}. ${environmentText(result, settings)}`,
+    ...columns.flatMap((column) =>
+      column.kind === 'pipelined' || column.kind === 'java' ? producerText(column, settings) : [],
+    ),
+    `Writers share the producer of "no waiting", and each sends its next record once the last is acknowledged.${ofEach}${steady}`,
+    `A rate is the median of ${pairsOf(result.plan)} short slices, and a comparison gives a ${100 * CONFIDENCE} % interval. ${limitsText(costs)}`,
+    environmentText(result, settings),
   ];
   return lines
     .filter(Boolean)
@@ -130,7 +115,7 @@ const FLUSH_MEANINGS: Readonly<Record<CellSettings['flush'], string>> = {
   none: "with no deadline (none, as Kafka's default)",
 };
 
-function flushText(rows: readonly CellSettings[]): string {
+export function flushText(rows: readonly CellSettings[]): string {
   if (rows[0]!.environment === 'kafka') return '';
   return `flush: a broker fsyncs ${[...new Set(rows.map(({ flush }) => FLUSH_MEANINGS[flush]))].join(', or ')}.`;
 }

@@ -1,9 +1,9 @@
 /** The latencies at a fixed rate: until a record is acknowledged and until a consumer has it, also with one slow follower. */
 import { whole } from '../../harness/report/format.js';
 import { type CellSettings, cellName } from '../plan/plan.js';
-import { type SettingMeasurement, valuesOf } from '../result/measurement.js';
+import { type MetricName, type SettingMeasurement, valuesOf } from '../result/measurement.js';
 import { measured, type Report, under } from './figures.js';
-import type { TextTable } from './loss-tables.js';
+import { NO_SAMPLES, type TextTable } from './loss-tables.js';
 import { extraTime, type Ranged, rangedTime } from './ranges.js';
 import { listedSettings, rowLabel } from './row-settings.js';
 
@@ -25,11 +25,18 @@ export function steadyFigures(load: SettingMeasurement | undefined): SteadyFigur
   // With acks=0 there is no acknowledgement to time.
   const acknowledged = load?.settings.acks === 0 ? undefined : load;
   return {
-    ackP50: rangedTime(valuesOf(acknowledged, 'p50Ms')),
-    ackP99: rangedTime(valuesOf(acknowledged, 'p99Ms')),
-    consumerP50: rangedTime(valuesOf(load, 'consumerP50Ms')),
-    consumerP99: rangedTime(valuesOf(load, 'consumerP99Ms')),
+    ackP50: timeOf(acknowledged, 'p50Ms'),
+    ackP99: timeOf(acknowledged, 'p99Ms'),
+    consumerP50: timeOf(load, 'consumerP50Ms'),
+    consumerP99: timeOf(load, 'consumerP99Ms'),
   };
+}
+
+/** A round without samples has percentiles of 0. */
+function timeOf(load: SettingMeasurement | undefined, metric: MetricName): Ranged | undefined {
+  const roundsMs = valuesOf(load, metric);
+  if (roundsMs.length === 0) return undefined;
+  return rangedTime(roundsMs.filter((ms) => ms > 0)) ?? { median: 0, low: 0, high: 0, text: NO_SAMPLES };
 }
 
 export function followerDelayMs(result: Report): number | undefined {

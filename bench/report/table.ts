@@ -6,14 +6,14 @@ import type { BenchResult } from '../result/result.js';
 import { shownAnswers, workloadIntroduction } from './advice.js';
 import { speedTables } from './comparison-tables.js';
 import { type Report, reportOf } from './figures.js';
+import { lastScreen } from './last-screen.js';
 import { lossTables, type TextTable } from './loss-tables.js';
 import { overviewTables } from './overview.js';
-import { LIMIT_HEAD } from './ranking-tables.js';
+import { safetyCosts } from './safety-cost.js';
+import { COLUMNS, narrowTable, SCREEN_COLUMNS, wrap } from './terminal.js';
 import { inSteps, trialTables } from './workload-advice.js';
 
 const INVALID = 'Invalid run: do not quote these figures';
-const COLUMNS = 100;
-const SCREEN_COLUMNS = 80;
 const OWN_LOAD = 'For yours, add --rate, --partitions, --p99 and --payload.';
 
 /**
@@ -30,11 +30,7 @@ export class Screen {
     const soFar = reportOf(result);
     if (which === 'details') return paragraphs(this.#unseen(detailTables(soFar).map(tableText)));
     const [main] = overviewTables(soFar);
-    // A short run repeats its table within minutes, so the notes wait until then.
-    const note = soFar.plan.oneChange
-      ? 'A first look, after one round. The end of the run explains each column.'
-      : main.note;
-    const [table] = this.#unseen([narrowText({ ...main, note })]);
+    const [table] = this.#unseen([narrowText(main)]);
     return table === undefined ? '' : paragraphs([invalidText(soFar), table]);
   }
 
@@ -44,6 +40,18 @@ export class Screen {
     const { workloadAdvice, clientSettings = [] } = result;
     const topic = client === 'varve' ? 'varve-topic' : 'kafka-topic';
     const blocks = client ? clientSettings.filter(({ name }) => name === client || name === topic) : [];
+    const before = [
+      ...this.#unseen(detailTables(result).map(tableText)),
+      bulletList('Warnings', result.warnings, SCREEN_COLUMNS),
+    ];
+    const after = [
+      ...blocks.flatMap(inSteps).map(settingsText),
+      bulletList('FAILED: guarantees were violated', result.failures, SCREEN_COLUMNS),
+      result.valid ? '' : `${INVALID}. The reasons stand above the table.`,
+    ];
+    const costs = safetyCosts(result);
+    if (costs !== undefined && !result.plan.mainTableOnly)
+      return paragraphs([...before, invalidText(result), ...lastScreen(result, costs), ...after]);
     const [durabilityAnswer = '', ...workloadAnswers] = shownAnswers(result).map(({ question, choice, reasons }) =>
       [`${question}  ${choice}`.trim(), ...reasons.map((reason) => bullet(reason, SCREEN_COLUMNS))].join('\n'),
     );
@@ -52,8 +60,7 @@ export class Screen {
       ? [wrap(`${workloadIntroduction(workloadAdvice)} ${OWN_LOAD}`, '', SCREEN_COLUMNS)]
       : [];
     return paragraphs([
-      ...this.#unseen(detailTables(result).map(tableText)),
-      bulletList('Warnings', result.warnings, SCREEN_COLUMNS),
+      ...before,
       ...this.#unseen(batching.map(narrowText)),
       clientSettings.length > 0 && !client
         ? "The page has each client's settings to paste. --client prints them here."
@@ -63,9 +70,7 @@ export class Screen {
       narrowText(main),
       durabilityAnswer,
       [...workload, ...workloadAnswers].join('\n'),
-      ...blocks.flatMap(inSteps).map(settingsText),
-      bulletList('FAILED: guarantees were violated', result.failures, SCREEN_COLUMNS),
-      result.valid ? '' : `${INVALID}. The reasons stand above the table.`,
+      ...after,
     ]);
   }
 
@@ -98,24 +103,8 @@ function paragraphs(parts: readonly string[]): string {
   return texts.length === 0 ? '' : printableLines(`\n${texts.join('\n\n')}\n`);
 }
 
-/** A table within 80 columns. The columns that do not fit continue in a further block, which repeats the left-aligned ones. */
-function narrowText({ title, head, rows, leftColumns, breakColumn, note }: TextTable): string {
-  const cells = [head, ...rows];
-  const block = (from: number, to: number): string =>
-    plainTable(
-      cells.map((row) => [...row.slice(0, leftColumns), ...row.slice(from, to)]),
-      leftColumns,
-    );
-  const fits = (text: string): boolean => text.split('\n').every(({ length }) => length <= SCREEN_COLUMNS);
-  const blocks: string[] = [];
-  for (let from = leftColumns, to = head.length; from < head.length; from = to, to = head.length) {
-    if (breakColumn !== undefined && from < breakColumn && !fits(block(from, to))) to = breakColumn;
-    while (to > from + 1 && !fits(block(from, to))) to -= 1;
-    // A limit stays beside its rate.
-    if (head[to] === LIMIT_HEAD && to > from + 1) to -= 1;
-    blocks.push(block(from, to));
-  }
-  return `${title}\n${blocks.join('\n\n')}\n${hanging(note)}`;
+function narrowText(table: TextTable): string {
+  return `${table.title}\n${narrowTable(table)}\n${hanging(table.note)}`;
 }
 
 /** Wraps each line of a note, and indents its continuation, so that the subjects stand out. */
@@ -146,10 +135,4 @@ export function bulletList(title: string, items: readonly string[], columns = CO
 
 function bullet(text: string, columns: number): string {
   return wrap(text, '    ', columns).replace('    ', '  - ');
-}
-
-/** Wraps text at spaces; a word longer than a line stays whole. */
-function wrap(text: string, indent: string, columns = COLUMNS): string {
-  const line = new RegExp(`[^ \\n].{0,${columns - indent.length - 1}}(?= |$)|[^ \\n]+`, 'gm');
-  return (text.match(line) ?? []).map((part) => indent + part).join('\n');
 }

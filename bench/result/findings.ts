@@ -16,7 +16,7 @@ import type {
 } from './result.js';
 import type { YardstickReading } from '../machine/yardstick.js';
 import { findSetting } from './comparisons.js';
-import type { Ranking, RankingRound } from './rankings.js';
+import type { SliceFigures } from './sliced-rates.js';
 
 export type UnpairedRound = Omit<CellRound, 'ratioToFloor'>;
 
@@ -35,10 +35,12 @@ export class Findings {
   curves: CurveResult[] = [];
   lightLoads: LightLoadResult[] = [];
   slowFollower: BenchResult['slowFollower'];
-  rankings: Ranking[] = [];
-  /** The rounds that `rankings` is computed from, by load and setting. */
-  rankingRounds: Record<string, RankingRound[]> = {};
-  /** The share of the CPU that other programs used in each measurement so far, of any load. */
+  /** The slices of the main table's loads, by `loadKey`, and the rounds that they belong to. */
+  slices: Record<string, readonly SliceFigures[]> = {};
+  slicedRounds = 0;
+  /** The share of the CPU that other programs used during each block of slices. */
+  slicesOthersCpuPercents: number[] = [];
+  /** The share of the CPU that other programs used in each other measurement so far. */
   othersCpuPercents: number[] = [];
   /** The encoded latency histogram of each setting's single writer, over its rounds so far. */
   writerLatencies: Record<string, string> = {};

@@ -2,10 +2,11 @@
  * Builds one list of all measurements in a result. The terminal report, the HTML page, the CSV, `compare` and the JSON's `measurements` all
  * read this list. It is computed from fields that earlier releases also wrote, so it can be built for their results too.
  */
+import { median } from '../../harness/statistics.js';
 import type { Batching } from '../clients/client-settings.js';
-import { type CellSettings, cellName } from '../plan/plan.js';
+import type { CellSettings } from '../plan/plan.js';
 import { findSetting } from './comparisons.js';
-import { groupBy, lostSpanMs, offeredIn, worstStrike } from './losses.js';
+import { lostSpanMs, offeredIn, worstStrike } from './losses.js';
 import type {
   FaultMeasurement,
   LoadName,
@@ -14,7 +15,6 @@ import type {
   Metrics,
   SettingMeasurement,
 } from './measurement.js';
-import type { Ranking } from './rankings.js';
 import type {
   BatchingRisk,
   CellResult,
@@ -26,11 +26,14 @@ import type {
   SurvivalResult,
   UnansweredResult as Result,
 } from './result.js';
+import type { SlicedRates } from './sliced-rates.js';
 
 export function measurementsOf(result: Result): Measurement[] {
   const { lightLoads = [], slowFollower, curves = [], survival, lossByBatching = [], batchingRisks = [] } = result;
   return [
-    ...speedsOf(result),
+    ...peaksOf(result),
+    ...lightLoads.filter(({ load }) => load === 'one').map(oneWrite),
+    ...(result.slicedRates ?? []).map(sliced),
     ...lightLoads.filter(({ load }) => load === 'steady').map((one) => steady('steady', one)),
     ...(slowFollower?.loads ?? []).map((one) => steady('slow-follower', one, slowFollower!.delayMs)),
     ...curves.map(({ settings, points }) =>
@@ -58,9 +61,9 @@ export function measurementsOf(result: Result): Measurement[] {
   ];
 }
 
-/** The measurements in which producers send as fast as they can, or at the plan's fixed rate: 'peak', 'one-write' and 'pipelined'. */
-export function speedsOf(result: Result): SettingMeasurement[] {
-  return [...result.cells.map((cell) => peak(result, cell)), ...oneWrites(result), ...pipelined(result.rankings ?? [])];
+/** The measurements in which all producers send as fast as they can, or at the plan's fixed rate. */
+export function peaksOf(result: Result): SettingMeasurement[] {
+  return result.cells.map((cell) => peak(result, cell));
 }
 
 function entry<Load extends LoadName, Settings extends Partial<CellSettings>>(
@@ -136,48 +139,24 @@ function peakMetrics(round: CellRound): Metrics {
   };
 }
 
-/**
- * The measurements of a producer that waits for each record. Its rates come from the 'durability' ranking, whose rounds also measured its
- * latency, so the two are merged by round. With acks=0 there is only a rate.
- */
-function oneWrites({ lightLoads = [], rankings = [] }: Result): SettingMeasurement[] {
-  const writers = lightLoads.filter(({ load }) => load === 'one');
-  const rows = rankings.find(({ subject }) => subject === 'durability')?.rows ?? [];
-  return groupBy([...writers, ...rows], ({ settings }) => cellName(settings)).map(([first]) => {
-    const { settings } = first!;
-    const writer = findSetting(writers, settings);
-    const rates = findSetting(rows, settings)?.rates ?? [];
-    const times = writer ? (writer.roundsP50Ms ?? [writer.p50Ms]) : [];
-    const length = Math.max(times.length, rates.length);
-    const rounds = Array.from({ length }, (_, i) => ({ recordsPerSecond: rates[i], p50Ms: times[i] }));
-    return { ...entry('one-write', settings, rounds), ...(writer && { overall: latency(writer) }) };
-  });
+function oneWrite(writer: LightLoadResult): SettingMeasurement {
+  const rounds = (writer.roundsP50Ms ?? [writer.p50Ms]).map((p50Ms) => ({ p50Ms }));
+  return { ...entry('one-write', writer.settings, rounds), overall: latency(writer) };
 }
 
-/**
- * The measurements of a producer that does not wait. A setting that is in several rankings has the same rounds in each, so it is listed
- * once. `batchGain` and `codecGain` are its rate divided by that of the first row in the ranking of batch sizes or of codecs.
- */
-function pipelined(rankings: readonly Ranking[]): SettingMeasurement[] {
-  const rows = rankings.flatMap(({ subject, rows }) =>
-    subject === 'durability' ? [] : rows.map((row) => ({ ...row, subject, first: rows[0]! })),
-  );
-  return groupBy(rows, ({ settings }) => cellName(settings)).map((same) => {
-    const { settings, limitedBy, rates, rounds } = same.toSorted((a, b) => b.rates.length - a.rates.length)[0]!;
-    const gainOver = (subject: Ranking['subject'], round: number): number | undefined => {
-      const reference = same.find((one) => one.subject === subject)?.first.rates[round];
-      return reference && rates[round]! / reference;
-    };
-    return {
-      ...entry('pipelined', settings, []),
-      limitedBy,
-      rounds: rates.map((recordsPerSecond, round) => {
-        const { limitedBy, ...figures } = rounds?.[round] ?? { recordsPerSecond };
-        const gains = { batchGain: gainOver('batch', round), codecGain: gainOver('compression', round) };
-        return { round, limitedBy, metrics: { ...figures, ...gains } };
-      }),
-    };
-  });
+/** Each slice is a round. One without samples has no rate. */
+function sliced({ settings, writers, rates, limitedBy, clientCpuUs, ...batches }: SlicedRates): SettingMeasurement {
+  const rounds = rates.map((rate) => (rate > 0 ? { recordsPerSecond: rate } : {}));
+  return {
+    ...entry(writers === undefined ? 'pipelined' : 'writers', settings, rounds),
+    ...(writers !== undefined && { writers }),
+    limitedBy,
+    overall: {
+      recordsPerSecond: median(rates.filter((rate) => rate > 0)),
+      ...batches,
+      clientCpuUsPerRecord: clientCpuUs,
+    },
+  };
 }
 
 function steady(load: 'steady' | 'slow-follower', one: LightLoadResult, followerDelayMs?: number): SettingMeasurement {

@@ -9,7 +9,7 @@ import type { LatencyMs, Limit, RecordCosts } from './result.js';
 import type { RoundMark } from './round-marks.js';
 
 /** The loads whose measurements have complete `CellSettings`. docs/reference/benchmarks.md describes each load. */
-export type SettingLoad = 'peak' | 'one-write' | 'pipelined' | 'steady' | 'slow-follower' | 'curve' | Fault;
+export type SettingLoad = 'peak' | 'one-write' | 'writers' | 'pipelined' | 'steady' | 'slow-follower' | 'curve' | Fault;
 export type LoadName =
   | SettingLoad
   | 'baseline'
@@ -22,7 +22,7 @@ export type LoadName =
 export type MetricName =
   | ('offeredPerSecond' | 'recordsPerSecond' | 'mbPerSecond' | 'records' | 'verified' | 'errors' | 'deletedRecords')
   | (keyof LatencyMs | 'consumerP50Ms' | 'consumerP99Ms' | 'behindMs' | 'followerDelayMs')
-  | ('ratioToFloor' | `ratioToReference${'' | 'Low' | 'High'}` | 'batchGain' | 'codecGain')
+  | ('ratioToFloor' | `ratioToReference${'' | 'Low' | 'High'}`)
   | ('compressionRatio' | 'recordsPerBatch' | 'bytesPerRecord' | 'computedBytesPerRecord' | 'journalBytesPerByte')
   | ('syncsPerSecond' | 'recordsPerSync' | 'syncP50Ms' | 'syncP99Ms' | 'yardstickMs' | 'othersCpuPercent')
   | `${keyof RecordCosts | 'cpuUs'}PerRecord`
@@ -47,6 +47,8 @@ export interface Measurement {
   readonly settings: Partial<CellSettings>;
   readonly environment: EnvironmentName;
   readonly load: LoadName;
+  /** Set for the load 'writers'. */
+  readonly writers?: number;
   /** The bottleneck that more than half of the rounds had. */
   readonly limitedBy?: Limit | undefined;
   readonly rounds: readonly MeasuredRound[];

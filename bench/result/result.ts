@@ -20,7 +20,8 @@ import type { Verification } from '../load/verify.js';
 import type { YardstickReading } from '../machine/yardstick.js';
 import type { SettingComparison } from './comparisons.js';
 import type { Measurement } from './measurement.js';
-import type { Ranking } from './rankings.js';
+import type { RateComparison } from './rate-comparison.js';
+import type { SlicedRates } from './sliced-rates.js';
 
 export type { Environment };
 
@@ -90,12 +91,8 @@ export interface RecordCosts {
   readonly fsyncs: number;
 }
 
-/**
- * The bottleneck: client CPU, node CPU, disk or network. 'cluster': anything but the client. If none of those was saturated, the producer
- * was waiting for acknowledgements: 'batches' if it had reached its limit of five in-flight batches, and 'window' if it had reached its
- * limit of in-flight records.
- */
-export type Limit = 'client' | 'node' | 'disk' | 'network' | 'cluster' | 'batches' | 'window';
+/** The bottleneck: client CPU, node CPU, disk or network. 'cluster': anything but the client. */
+export type Limit = 'client' | 'node' | 'disk' | 'network' | 'cluster';
 
 export interface CellRound extends RoundFigures {
   /** For an extra round, its number after `round`, counted from 1. Extra rounds have no baseline of their own. */
@@ -295,6 +292,15 @@ export interface SlowFollowerResult {
   readonly loads: readonly LightLoadResult[];
 }
 
+/** The rates of two rows under one load. The rows differ in one setting. */
+export interface RateCost {
+  readonly settings: CellSettings;
+  readonly base: CellSettings;
+  /** Absent for a producer that does not wait. */
+  readonly writers?: number | undefined;
+  readonly comparison: RateComparison;
+}
+
 /** The recommendation for one environment. */
 export interface Verdict {
   readonly environment: EnvironmentName;
@@ -336,8 +342,10 @@ export interface BenchResult {
   readonly curves?: readonly CurveResult[];
   readonly lightLoads?: readonly LightLoadResult[];
   readonly slowFollower?: SlowFollowerResult;
-  /** Throughput by acks and flush, by batch size and by codec, each under a load that it limits. */
-  readonly rankings?: readonly Ranking[];
+  /** The rates of the main table, and of each batch size and codec. */
+  readonly slicedRates?: readonly SlicedRates[];
+  /** What each change of the recommended row costs. Absent if the run is invalid. */
+  readonly costs?: readonly RateCost[];
   readonly kills: readonly KillResult[];
   readonly survival: readonly SurvivalResult[];
   /** Fault results by linger, batch size and codec, under acks=1 and under a relaxed flush mode. */
@@ -362,4 +370,4 @@ export interface BenchResult {
 }
 
 /** A result without the recommendations and client settings, which are derived from its other fields. */
-export type UnansweredResult = Omit<BenchResult, 'advice' | 'recommendation' | 'answers' | 'clientSettings'>;
+export type UnansweredResult = Omit<BenchResult, 'advice' | 'recommendation' | 'answers' | 'clientSettings' | 'costs'>;

@@ -2,22 +2,18 @@
  * A measurement's costs, from process status before and after: CPU, memory, event-loop delay and GC of each process, and the
  * leader's syncs and written bytes.
  */
-import { availableParallelism, cpus } from 'node:os';
+import { cpus } from 'node:os';
 import { deviceBytesOf } from '../../harness/process-cost.js';
 import { sum } from '../../harness/statistics.js';
 import { type LoadFigures, ProcessLoad } from '../../src/cluster/node/process-load.js';
 import type { NodeStatus } from '../../src/cluster/status.js';
-import { REMEMBERED_BATCHES } from '../../src/log/compaction/producer-batches.js';
 import type { BenchCluster, LeaderCounters } from '../cluster/cluster.js';
 import { busyMs } from '../machine/free-cores.js';
-import { type BenchPlan, type CellSettings, isIdempotent } from '../plan/plan.js';
-import { linkCapacity } from '../result/cross-checks.js';
-import type { CellRound, Limit, ProcessFigures, RecordCosts, SyncFigures } from '../result/result.js';
+import { limitOf } from '../result/limits.js';
+import type { CellRound, ProcessFigures, RecordCosts, SyncFigures } from '../result/result.js';
 
 /** Bucket i of the journal's histogram counts syncs faster than 2^i times this duration. */
 const SYNC_BUCKET_MS = 0.016;
-/** The usage that counts as saturated: of one core for a process, of all cores for the machine, and of a link or a disk's time. */
-const SATURATED_PERCENT = 80;
 
 /** The state of all processes at one moment. */
 export interface Moment {
@@ -89,63 +85,6 @@ export function costsBetween(
     othersCpuPercent: othersPercent(before, after, [...clients, ...nodes]),
     ...(limitedBy && { limitedBy }),
   };
-}
-
-type Busy = readonly Pick<ProcessFigures, 'cpuPercent'>[];
-
-/**
- * Identifies the bottleneck. A loaded journal is always in an fsync, so the disk counts only if CPU time was spare.
- * @param syncing the share of the time that the leader spent in fsync
- * @returns undefined if nothing was saturated
- */
-export function limitOf(
-  clients: Busy,
-  nodes: Busy,
-  syncing: number,
-  cores = availableParallelism(),
-): Limit | undefined {
-  const percents = (all: Busy): number[] => all.map(({ cpuPercent }) => cpuPercent);
-  const [ofClients, ofNodes] = [percents(clients), percents(nodes)];
-  if (sum([...ofClients, ...ofNodes]) >= SATURATED_PERCENT * cores)
-    return sum(ofClients) > sum(ofNodes) ? 'client' : 'node';
-  const [client, node] = [Math.max(...ofClients), Math.max(...ofNodes)];
-  if (Math.max(client, node) >= SATURATED_PERCENT) return client > node ? 'client' : 'node';
-  return 100 * syncing >= SATURATED_PERCENT ? 'disk' : undefined;
-}
-
-/**
- * Names the bottleneck of a single producer's load. Such a load keeps the journal busy with fsyncs all the time, so the disk counts as the
- * bottleneck only if its emulated throughput was used up. If nothing was saturated, the producer was waiting for acknowledgements.
- */
-export function producerLimit(
-  { environments, window }: Pick<BenchPlan, 'environments' | 'window'>,
-  cell: CellSettings,
-  measured: Pick<CellRound, 'recordsPerSecond' | 'limitedBy' | 'processes' | 'recordsPerBatch' | 'writtenPerByte'>,
-): Limit | undefined {
-  const { acks, flush, environment, partitions = 1, recordBytes, client } = cell;
-  const { recordsPerSecond, limitedBy, processes, recordsPerBatch = 1, writtenPerByte } = measured;
-  if (limitedBy === 'network' || processes === undefined || isCpuSaturated(processes)) return limitedBy;
-  const { diskMiBps } = environments?.find(({ name }) => name === environment)?.emulated ?? {};
-  const writtenMiBps = (recordsPerSecond * recordBytes * (writtenPerByte?.log ?? 1)) / 2 ** 20;
-  if (flush === 'sync' && diskMiBps && (100 * writtenMiBps) / diskMiBps >= SATURATED_PERCENT) return 'disk';
-  // With acks=0 a producer waits only for its socket.
-  if (acks === 0) return undefined;
-  // Records that do not fit in the in-flight batches wait in the producer. If the window leaves room for at most one batch of waiting
-  // records, the window is the tighter limit.
-  const batchedRecords = (REMEMBERED_BATCHES * partitions + 1) * recordsPerBatch;
-  return (isIdempotent(cell) || client === 'java') && batchedRecords < window ? 'batches' : 'window';
-}
-
-/** Whether one process filled a core, or all of them the machine. */
-export function isCpuSaturated(processes: Busy, cores = availableParallelism()): boolean {
-  const percents = processes.map(({ cpuPercent }) => cpuPercent);
-  return Math.max(...percents, sum(percents) / cores) >= SATURATED_PERCENT;
-}
-
-/** Whether the leaders' emulated links were saturated. @param rate records per second ÷ their compression ratio */
-export function isLinkFull({ environments, nodes }: BenchPlan, cell: CellSettings, rate: number): boolean {
-  const limits = environments?.find(({ name }) => name === cell.environment)?.emulated ?? {};
-  return (100 * rate) / linkCapacity(limits, cell, nodes) >= SATURATED_PERCENT;
 }
 
 /**

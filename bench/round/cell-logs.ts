@@ -68,17 +68,6 @@ export class CellLogs {
     return { records: sum([...this.#ends]) - sum([...this.#starts]), atMs: performance.now() };
   }
 
-  /**
-   * As `settle`, but without the time that its own requests take, which on a long link is several round trips. A second call measures
-   * that time, since it has nothing to wait for.
-   */
-  async settleExactly(load: Pick<Clients, 'ledger' | 'errors'>): Promise<Settled> {
-    const drainedAtMs = performance.now();
-    const { records, atMs } = await this.settle(load);
-    const askingMs = (await this.settle(load)).atMs - atMs;
-    return { records, atMs: Math.max(drainedAtMs, atMs - askingMs) };
-  }
-
   /** Compares every stored record with what was sent, unless the consumer has done so. */
   async readBack(
     source: RecordSource,
@@ -90,9 +79,10 @@ export class CellLogs {
   }> {
     this.close();
     const verifier = this.#tail?.verifier ?? (await this.#readAll({ ledger: load.ledger, source }));
-    const compressionRatio = verifier.storedBytes === 0 ? 1 : verifier.plainBytes / verifier.storedBytes;
+    const { batches, storedBytes, plainBytes } = verifier.sizesOf(0);
+    const compressionRatio = storedBytes === 0 ? 1 : plainBytes / storedBytes;
     const [verification] = verifier.finish();
-    const recordsPerBatch = (sum([...this.#ends]) - sum([...this.#starts])) / Math.max(1, verifier.batches);
+    const recordsPerBatch = (sum([...this.#ends]) - sum([...this.#starts])) / Math.max(1, batches);
     return { verification: verification as Verification, compressionRatio, recordsPerBatch };
   }
 

@@ -1,11 +1,11 @@
 /** Measures one step of a round, a cell or a baseline, and deletes its data afterwards. */
 import type hdr from 'hdr-histogram-js';
 import { invariant } from '../../src/errors/errors.js';
-import { CostMeter, costsBetween, costsPerRecord, isLinkFull } from './cell-costs.js';
+import { isLinkFull } from '../result/limits.js';
+import { CostMeter, costsBetween, costsPerRecord } from './cell-costs.js';
 import { CellLogs } from './cell-logs.js';
 import { bufferBytesFor } from '../clients/cell-producer.js';
 import type { OfferedRate } from '../load/arrivals.js';
-import type { KafkaClient } from '../remote/kafka-client.js';
 import type { RemoteCluster } from '../remote/remote-cluster.js';
 import { ClientProcesses } from '../clients/client-processes.js';
 import { type Clients, LocalClients, type Target } from '../clients/clients.js';
@@ -25,9 +25,9 @@ const CLIENT_BUSY = 0.8;
 /** How much of a load at a fixed rate may be in flight to an existing cluster. */
 const BACKLOG_SECONDS = 10;
 /** On a slow cluster, acks=0 is offered this multiple of the rate that was shown. It is raised while the cluster takes `PACE_REACHED` of it. */
-const PACE_FACTOR = 2;
-const PACE_REACHED = 0.7;
-const PACE_BACKLOG_MS = 100;
+export const PACE_FACTOR = 2;
+export const PACE_REACHED = 0.7;
+export const PACE_BACKLOG_MS = 100;
 
 export type MeasuredCell = Omit<CellRound, 'round' | 'yardstickMs' | 'ratioToFloor'> & {
   /** Describes the violated guarantee, if any. */
@@ -42,30 +42,19 @@ export type MeasuredCell = Omit<CellRound, 'round' | 'yardstickMs' | 'ratioToFlo
   readonly leaderChanged: boolean;
 };
 
-/** Who sends a load to the benchmark's own nodes. */
-export interface Sender {
-  /** The entry point of the build whose Producer sends the load. Default: this build. */
-  readonly library?: string | undefined;
-  /** A client of the nodes' Kafka listeners, which a cell with Java's rules needs. */
-  readonly kafka?: KafkaClient | undefined;
-}
-
+/** @param library the entry point of the build whose Producer sends the load. Default: this build */
 export async function measureCell(
   cluster: BenchCluster,
   plan: BenchPlan,
   cell: CellSettings,
   source: RecordSource,
-  { library, kafka }: Sender = {},
+  library?: string,
 ): Promise<MeasuredCell> {
   const logs = await CellLogs.of(cluster, cell, await cluster.topicFor({ ...cell, retentionMs: plan.retentionMs }));
   const cleanUp = await cleanUpOf(logs, plan);
   const deliveries = plan.consumer ? new Deliveries() : undefined;
   const { topic } = logs;
-  invariant(cell.client === undefined || kafka !== undefined, "Java's rules need the nodes' Kafka listeners");
-  const target: Target =
-    cell.client === 'java'
-      ? { kind: 'custom', open: () => kafka!.producer(cell, topic) }
-      : { kind: 'cell', cell, topic, brokers: cluster.bootstrap, library };
+  const target: Target = { kind: 'cell', cell, topic, brokers: cluster.bootstrap, library };
   const [begun, writtenBefore] = [await cluster.counters(topic), cluster.deviceBytes()];
   const load = await openClients(plan, target, source, cell.producers, deliveries);
   const beganMs = performance.now();
@@ -220,7 +209,7 @@ async function cleanUpOf(
 
 interface DrainedLoad {
   readonly logs: CellLogs;
-  readonly load: Pick<Clients, 'ledger' | 'errors' | 'firstAnswerAtMs'>;
+  readonly load: Pick<Clients, 'ledger' | 'errors'>;
   readonly measured: Measured;
   readonly beganMs: number;
 }
@@ -231,16 +220,10 @@ interface DrainedLoad {
  * ÷ the time until they are fully replicated and consumed.
  */
 async function rateOf(
-  { consumer, countsReplicated }: BenchPlan,
+  { consumer }: BenchPlan,
   { acks, environment }: CellSettings,
   { logs, load, measured, beganMs }: DrainedLoad,
 ): Promise<number> {
-  if (countsReplicated) {
-    const { records, atMs } = await logs.settleExactly(load);
-    // A producer that connects on its first send needs several round trips for that, and one more if it is idempotent.
-    const firstSentAtMs = (load.firstAnswerAtMs ?? beganMs) - latencyMs(measured.latency).p50Ms;
-    return (1000 * records) / (atMs - Math.max(beganMs, firstSentAtMs));
-  }
   const { records, atMs } = await logs.settle(load);
   const canRunAhead = consumer || acks !== 'all' || environment === 'cloud' || environment === 'custom';
   return canRunAhead ? (1000 * records) / (atMs - beganMs) : measured.records / measured.seconds;
@@ -276,7 +259,7 @@ function openClients(
 ): Promise<Clients> {
   const { window, processes = 1 } = plan;
   const shape = { producers, window, rate: offeredRateOf(plan) };
-  const count = target.kind === 'custom' ? 1 : Math.min(processes, producers);
+  const count = Math.min(processes, producers);
   if (count === 1) return LocalClients.open(target, source, shape, deliveries);
   invariant(deliveries === undefined, 'a consumer is timed only beside producers in its own process');
   return ClientProcesses.open(count, target, source, shape, plan);

@@ -53,7 +53,7 @@ export async function singleCell(command: string, flags: CellFlags): Promise<Sin
   let loads = 0;
   const measure: SingleCell['measure'] = async (cluster, changes, library) => {
     const source = new RecordSource(templates, runIdentity(plan.seed, ++loads));
-    const measured = await measureCell(cluster, { ...plan, ...changes }, cell, source, { library });
+    const measured = await measureCell(cluster, { ...plan, ...changes }, cell, source, library);
     if (measured.fault === undefined) return measured;
     throw new VarveError('INVARIANT_BROKEN', `a guarantee was violated: ${measured.fault}`);
   };

@@ -37,7 +37,8 @@ export async function measureSteady(
   findings: Findings,
   progress: Progress,
 ): Promise<LightLoadResult[]> {
-  const window = plan.producers * plan.window;
+  // One producer stands for all of a long run's, but no column of a main table exceeds `--window`.
+  const window = plan.oneChange ? plan.window : plan.producers * plan.window;
   const paced = { ...plan, ratePerSecond, window, consumer: true, processes: 1 };
   const all = settings.map((cell) => ({ cell, rounds: [] as MeasuredCell[] }));
   const rounds = steadyRounds(plan);

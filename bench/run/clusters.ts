@@ -1,28 +1,27 @@
 /** The clusters of a run, one for each environment, or the user's own. It starts them, warms them up, loads them and stops them. */
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
-import { untilReady } from '../../harness/server-process.js';
-import { parseBrokers } from '../../src/input/address.js';
 import { BenchCluster, NODES } from '../cluster/cluster.js';
 import { FAR_NODE, machinesOf, NEAR_NODE } from '../cluster/far-node.js';
 import type { FloorCluster } from '../floor/floor-cluster.js';
 import { readFreeCores } from '../machine/free-cores.js';
 import type { RecordSource } from '../payload/record-source.js';
 import type { BenchEnvironment, EnvironmentName } from '../plan/environments.js';
-import { type BenchPlan, type CellSettings, cellName, cellsOf, remoteOf, windowOf } from '../plan/plan.js';
-import { rankingsOf, runningEnvironments } from '../plan/rankings.js';
-import { KafkaClient } from '../remote/kafka-client.js';
+import { type CellSettings, cellName, cellsOf, remoteOf, windowOf } from '../plan/plan.js';
+import { columnsOf, runningEnvironments } from '../plan/main-table.js';
 import { isDisturbed } from '../result/round-marks.js';
-import { measureCell, measureFloor, measureRemote, type Sender } from '../round/round.js';
+import { measureCell, measureFloor, measureRemote } from '../round/round.js';
 import { firstLoadSeconds } from '../round/rounds.js';
 import type { Measure } from '../round/steady-loads.js';
+import type { OpenTarget } from './slice-rounds.js';
+import { localTarget, remoteTarget } from '../slices/slice-target.js';
 import type { RunState } from './state.js';
 
 const FIRST_LOAD_SLICE_SECONDS = 0.25;
 /** A baseline reaches its full rate within this time. A cold one would flatter Varve, and add noise to `compare`. */
 const FLOOR_FIRST_LOAD_SECONDS = 1.5;
 
-interface Running extends Pick<Sender, 'kafka'> {
+interface Running {
   readonly environment: EnvironmentName;
   readonly farReplicaMs: number | undefined;
   readonly cluster: BenchCluster;
@@ -56,31 +55,25 @@ export class Clusters {
   async #start({ name, emulated }: BenchEnvironment, farReplicaMs: number | undefined): Promise<void> {
     const { plan, folder, cleanup } = this.#run.options;
     const { nodes = NODES } = plan;
-    const hasKafka = javaRows(plan).some(({ environment = 'local' }) => environment === name);
     const cluster = await BenchCluster.start({
       folder: join(folder, (emulated ? `cluster-${name}` : 'cluster') + (farReplicaMs ? `-far-${farReplicaMs}` : '')),
       cleanup,
       nodes,
       machines: machinesOf(nodes, emulated ?? {}, farReplicaMs ?? 0),
-      listener: hasKafka ? 'kafka' : undefined,
     });
     // A far replica leads nothing. Nor does that node in the row without a distance, so that the rows differ in nothing else.
     await (farReplicaMs === undefined ? cluster.gatherLeaders() : cluster.gatherLeaders(NEAR_NODE, FAR_NODE));
     // Creating a topic mostly waits for round trips, so the main table's topics are created together.
-    const rows = rankingsOf(plan)
-      .flatMap(({ settings }) => settings)
+    const rows = columnsOf(plan)
+      .flatMap(({ loads }) => loads.map(({ settings }) => settings))
       .filter((cell) => (cell.environment ?? 'local') === name && cell.farReplicaMs === farReplicaMs);
     await Promise.all(rows.map((cell) => cluster.topicFor({ ...cell, retentionMs: plan.retentionMs })));
-    const connect = (): Promise<KafkaClient> => KafkaClient.connect(parseBrokers(cluster.listeners.at(-1)!), {});
-    const kafka = hasKafka ? await untilReady('the Kafka listener', cluster.nodes, connect) : undefined;
-    cleanup.atEnd(() => void kafka?.close());
-    this.#running.push({ environment: name, farReplicaMs, cluster, kafka });
+    this.#running.push({ environment: name, farReplicaMs, cluster });
   }
 
   async stopAllBut(kept: readonly EnvironmentName[]): Promise<void> {
     const ending = this.#running.filter(({ environment }) => !kept.includes(environment));
     this.#running = this.#running.filter((one) => !ending.includes(one));
-    for (const { kafka } of ending) await kafka?.close();
     const killed = (await Promise.all(ending.map(({ cluster }) => cluster.stop()))).flat();
     if (killed.length > 0)
       this.#run.findings.warnings.push(`node ${killed.join(', ')} did not shut down in time and was killed`);
@@ -91,15 +84,22 @@ export class Clusters {
     const { remote } = this.#run.options;
     const nextSource = (): RecordSource => this.#run.nextSource(cell.recordBytes);
     if (remote !== undefined) return measureRemote(remote, plan, cell, nextSource);
-    const { cluster, kafka } = this.#running.find(
-      ({ environment, farReplicaMs }) =>
-        environment === (cell.environment ?? 'local') && farReplicaMs === cell.farReplicaMs,
-    )!;
-    return measureCell(cluster, plan, cell, nextSource(), { kafka });
+    return measureCell(this.#clusterOf(cell), plan, cell, nextSource());
   };
 
+  readonly openTarget: OpenTarget = (load, { writers }) => {
+    const { options, records } = this.#run;
+    const { maxRecordBytes } = records.templates.get(load.settings.recordBytes)!;
+    if (options.remote !== undefined) return remoteTarget(options.remote, load, maxRecordBytes, writers !== undefined);
+    return localTarget(this.#clusterOf(load.settings), load, maxRecordBytes);
+  };
+
+  #clusterOf({ environment = 'local', farReplicaMs }: CellSettings): BenchCluster {
+    return this.#running.find((one) => one.environment === environment && one.farReplicaMs === farReplicaMs)!.cluster;
+  }
+
   /**
-   * As `measure`, for the main table, which has so few rounds that one disturbed measurement would spoil a row. Such a measurement is
+   * As `measure`, for a short run's latencies, which have so few rounds that one disturbed measurement would spoil a row. Such a measurement is
    * repeated once, if the other programs have stopped since. One that found a fault is always kept.
    */
   readonly measureUndisturbed: Measure = async (plan, cell) => {
@@ -134,15 +134,5 @@ export class Clusters {
       const { fault } = await this.measure(plan, cell);
       if (fault !== undefined) run.findings.failures.push(`${cellName(cell)}, before the first round: ${fault}`);
     }
-    // The Kafka listener has code of its own to compile, for each setting, and its topics are new.
-    const ofListener = javaRows(plan).filter(({ environment = 'local' }) => cold.includes(environment));
-    for (const cell of run.options.remote ? [] : ofListener) {
-      const { fault } = await this.measure({ ...plan, seconds: seconds / ofListener.length }, cell);
-      if (fault !== undefined) run.findings.failures.push(`${cellName(cell)}, before the first round: ${fault}`);
-    }
   }
-}
-
-function javaRows(plan: BenchPlan): CellSettings[] {
-  return rankingsOf(plan).flatMap(({ settings }) => settings.filter(({ client }) => client === 'java'));
 }

@@ -4,7 +4,7 @@ import type { StepKinds } from '../../harness/report/progress.js';
 import type { RecordSource } from '../payload/record-source.js';
 import { faultKind, faultName } from '../plan/fault.js';
 import type { BenchPlan } from '../plan/plan.js';
-import { isRanked } from '../plan/rankings.js';
+import { hasMainTable } from '../plan/main-table.js';
 import { batchingStrikes, type PacedStrike, type Strike, sustainableRate } from '../plan/strikes.js';
 import { variantText } from '../plan/variants.js';
 import { strikeName, strikeOutcome } from '../report/progress-text.js';
@@ -59,13 +59,8 @@ async function measureBatchingRisks({ options, plan, records, findings, progress
   progress.end('risks', name, `counted the losses of ${settings.length} ways of batching`);
 }
 
-/** Injects the faults that are not done yet. @param afterEach called after each fault of `planned` */
-export async function injectFaults(
-  run: RunState,
-  planned: readonly Strike[],
-  single: SingleProducer,
-  afterEach?: () => void,
-): Promise<void> {
+/** Injects the faults that are not done yet. */
+export async function injectFaults(run: RunState, planned: readonly Strike[], single: SingleProducer): Promise<void> {
   const { options, findings } = run;
   const folder = join(options.folder, `faults-${findings.strikesDone}`);
   const test = new SurvivalTest(run.power, { ...options, folder }, run.plan.nodes);
@@ -89,7 +84,6 @@ export async function injectFaults(
     seconds = run.elapsed - before;
     findings.strikesDone += 1;
     run.save();
-    afterEach?.();
   }
   await test.close();
 }
@@ -103,8 +97,8 @@ async function inject(run: RunState, test: SurvivalTest, strike: PacedStrike, le
   progress.begin(name);
   const payload = rate === 'moderate' ? run.records.stated!.payload : undefined;
   const sources = (): RecordSource[] => cells.map(({ recordBytes }) => run.nextSource(recordBytes, payload));
-  // Another attempt must leave time for the rest of the run. A run with rankings injects its faults first, so most other parts remain.
-  const hasTime = (): boolean => run.hasTime(isRanked(run.plan) ? progress.secondsLeft : left * STRIKE_SECONDS);
+  // Another attempt must leave time for the rest of the run. A run with a main table injects its faults first, so most other parts remain.
+  const hasTime = (): boolean => run.hasTime(hasMainTable(run.plan) ? progress.secondsLeft : left * STRIKE_SECONDS);
   const { results, warnings } = await attemptStrike(strike, (attempt) => test.run(attempt, sources()), hasTime);
   findings.warnings.push(...warnings);
   for (const { settings, broken } of results) {

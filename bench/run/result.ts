@@ -15,7 +15,8 @@ import {
   RESULT_SCHEMA_VERSION,
   type UnansweredResult,
 } from '../result/result.js';
-import { marksOf, notesOnMarks, quotable } from '../result/round-marks.js';
+import { busyProblem, marksOf, notesOnMarks, quotable } from '../result/round-marks.js';
+import { slicedRatesOf } from '../result/sliced-rates.js';
 import { summarizeCell, summarizeFloor } from '../result/summary.js';
 
 const UNFINISHED = 'The run was interrupted, so this report has only what was measured until then.';
@@ -36,7 +37,8 @@ type RunFacts = Pick<
 /** @param distortions what distorted the measurement of an existing cluster */
 export function resultOf(facts: RunFacts, findings: Findings, distortions: readonly string[]): BenchResult {
   const { plan, unfinished } = facts;
-  const { yardstick, curves, lightLoads, failures, workloadAdvice, batchingRisks, rankings, slowFollower } = findings;
+  const { yardstick, curves, lightLoads, failures, workloadAdvice, batchingRisks, slowFollower } = findings;
+  const slicedRates = slicedRatesOf(plan, findings.slices);
   const floors = findings.floors.map((floor) => ({ ...floor, summary: summarizeFloor(floor.rounds) }));
   const cells = findings.cells.map((cell) => pair(cell, floors));
   const notes = notesOnMarks(cells);
@@ -44,6 +46,7 @@ export function resultOf(facts: RunFacts, findings: Findings, distortions: reado
     ...findings.problems,
     ...distortions,
     ...notes.problems,
+    ...busySlices(findings),
     ...impossibleFigures({ plan, cells, lightLoads }),
   ];
   const warnings = [...(unfinished ? [UNFINISHED] : []), ...findings.warnings];
@@ -65,12 +68,17 @@ export function resultOf(facts: RunFacts, findings: Findings, distortions: reado
     curves,
     lightLoads,
     ...(slowFollower && { slowFollower }),
-    ...(rankings.length > 0 && { rankings }),
+    ...(slicedRates.length > 0 && { slicedRates }),
     ...summarizeStrikes(findings.strikeResults),
     ...(batchingRisks && { batchingRisks }),
     ...(distortions.length > 0 ? { distortions } : workloadAdvice && { workloadAdvice }),
   };
   return { ...result, ...adviceFor(result), measurements: measurementsOf(result) };
+}
+
+function busySlices({ slicesOthersCpuPercents }: Findings): string[] {
+  const problem = busyProblem(slicesOthersCpuPercents);
+  return problem === undefined ? [] : [`the main table: ${problem}`];
 }
 
 /** Pairs each round of a cell with the same round of its baseline. */

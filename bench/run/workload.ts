@@ -7,7 +7,7 @@ import { RecordsMissing } from '../advice/trial.js';
 import { CLIENT_DEFAULTS } from '../clients/client-settings.js';
 import { syncFileSystem } from '../machine/yardstick.js';
 import { type BenchPlan, remoteOf } from '../plan/plan.js';
-import { mainEnvironment } from '../plan/rankings.js';
+import { mainEnvironment } from '../plan/main-table.js';
 import { remoteTarget } from '../remote/replay-target.js';
 import { disagreements } from '../result/cross-checks.js';
 import type { Findings } from '../result/findings.js';

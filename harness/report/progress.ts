@@ -1,4 +1,4 @@
-/** Progress of a run of known steps, with the time left: one live line on a terminal, else a plain line per step. */
+/** Progress of a run of known steps, with the time left: one live line on a terminal, else a plain line per step or per phase. */
 import { ProgressLine, type ProgressOutput } from '../../src/cli/reports/progress-line.js';
 import { duration } from './format.js';
 
@@ -19,6 +19,7 @@ export class Progress {
   readonly #kinds: StepKinds;
   readonly #seen = new Map<string, { count: number; seconds: number }>();
   #beganMs = performance.now();
+  #hasPhases = false;
 
   constructor(output: ProgressOutput, kinds: StepKinds) {
     this.#output = output;
@@ -40,6 +41,12 @@ export class Progress {
     this.#output.write(`${text}\n`);
   }
 
+  /** Prints a permanent line for a part of the run. From then on, steps and notes show only in a terminal's live line. */
+  phase(text: string): void {
+    this.#hasPhases = true;
+    this.say(`[${duration(this.secondsLeft)} left] ${text}`);
+  }
+
   begin(what: string): void {
     this.#beganMs = performance.now();
     if (this.#output.isTTY) this.#draw(what);
@@ -48,7 +55,7 @@ export class Progress {
   /** Says what a step is doing. On a terminal, that replaces the live line. */
   note(text: string): void {
     if (this.#output.isTTY) this.#draw(text);
-    else this.say(text);
+    else if (!this.#hasPhases) this.say(text);
   }
 
   #draw(what: string): void {
@@ -63,7 +70,7 @@ export class Progress {
     seen.count += 1;
     seen.seconds += (performance.now() - this.#beganMs) / 1000;
     this.#seen.set(kind, seen);
-    if (this.#output.isTTY) return;
+    if (this.#output.isTTY || this.#hasPhases) return;
     this.#output.write(`[${this.#done}/${this.#total}, ${duration(this.secondsLeft)} left] ${what}: ${outcome}\n`);
   }
 

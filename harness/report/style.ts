@@ -37,7 +37,7 @@ header p { margin: 0; max-width: none; }
 .legend i { display: inline-block; width: .8rem; height: .8rem; border-radius: 2px; margin-right: .35rem; vertical-align: -1px; }
 svg.chart { font-size: 12px; width: 100%; max-width: 30rem; margin: .5rem 0; --plot-background: var(--paper); }
 i.one { background: var(--one); } i.sync { background: var(--sync); } i.async { background: var(--async); } i.none { background: var(--none); }
-i.risky { background: var(--risky); } i.bad { background: var(--bad); } i.good { background: var(--good); }
+i.risky { background: var(--risky); } i.bad { background: var(--bad); } i.good { background: var(--good); } i.floor { background: var(--floor); }
 details { margin: .6rem 0; font-size: .9rem; } summary { cursor: pointer; color: var(--soft); padding: .2rem 0; }
 .scroll { overflow-x: auto; border: 1px solid var(--line); border-radius: 6px; }
 table { border-collapse: collapse; width: 100%; font-size: .85rem; font-variant-numeric: tabular-nums; }

@@ -60,7 +60,8 @@ function hadElection({ warnings }: BenchResult, settings: CellSettings, round = 
   return warnings.includes(`${cellName(settings)}, round ${round + 1}: the leader changed during the measurement`);
 }
 
-const TINY = '--acks all --flush sync --size 1k --batch 256k --compression none --seconds 0.3 --warmup 0.03';
+const TINY =
+  '--preset default --acks all --flush sync --size 1k --batch 256k --compression none --seconds 0.3 --warmup 0.03';
 
 describe('varve bench, on a real cluster', () => {
   test('measures a setting against its baseline, reads every record back, and survives a kill of the leader', async () => {
@@ -136,7 +137,8 @@ describe('varve bench, on a real cluster', () => {
 describe.runIf(process.env['PROCESSES'] === '1')('whole benchmark runs', () => {
   test('reports that a simulated power cut loses records under flush=none, and none under flush=sync', async () => {
     writeFileSync(join(folder, 'events.txt'), 'short\na longer event, 世界\n');
-    const args = '--acks all --flush sync,none --batch 256k --compression none --payload events.txt --rounds 1';
+    const args =
+      '--preset default --acks all --flush sync,none --batch 256k --compression none --payload events.txt --rounds 1';
     const short = '--seconds 0.1 --warmup 0 --no-curves --faults power-all --strikes 2 --simulate-power-cut';
     const { stdout, result } = await bench(`${args} ${short} --dir data`);
     const [sync, none] = result.survival;
@@ -148,23 +150,31 @@ describe.runIf(process.env['PROCESSES'] === '1')('whole benchmark runs', () => {
     expect(stdout.replace(/\s+/g, ' ')).toContain('Power cuts are simulated');
   }, 600_000);
 
-  test('--acks prints its table early, keeps it when interrupted, and resumes with the same figures in every output', async () => {
-    const flags = '--acks 1,all --seconds 0.1 --warmup 0.02 --faults cut-off --json first.json';
-    const first = await varve(flags.split(' '), { nodeFlags: interruptingAt('round 2') });
+  test('--acks prints a line for each phase, keeps its rates when interrupted, and resumes with the same figures in every output', async () => {
+    const flags = '--acks 1,all --seconds 0.1 --warmup 0.02 --rounds 8 --faults cut-off --json first.json';
+    const first = await varve(flags.split(' '), { nodeFlags: interruptingAt('injecting faults') });
     expect(first.code).toBe(130);
-    expect(first.stdout).toMatch(/What acks and flush cost and lose.*A first look.*was interrupted/s);
+    expect(first.stdout).toMatch(/was interrupted.*What acks and flush cost and lose/s);
+    expect(first.stderr.match(/^\[.* left\] /gm)).toHaveLength(4);
     const kept = readResult(join(folder, 'first.json'));
 
     const [, unfinished] = /--resume (.*)$/m.exec(first.stderr)!;
     const { stdout, result } = await bench(`--resume ${unfinished} --csv out.csv`);
-    expect(result.survival).toEqual(kept.survival);
+    expect(result.slicedRates).toEqual(kept.slicedRates);
+    expect(
+      result.slicedRates!.map(({ writers, settings, rates }) => `${writers} ${settings.acks} ${rates.length}`),
+    ).toEqual([1, 16, 128, undefined].flatMap((writers) => [`${writers} all 8`, `${writers} 1 8`]));
+    // A write of acks=all takes two round trips of 1 ms and an fsync of 1.5 ms.
+    expect(Math.max(...result.slicedRates![0]!.rates)).toBeLessThan(1000 / 3.5);
+    expect(result.survival).toHaveLength(2);
     expect(result.unfinished).toBeUndefined();
     const csv = readFileSync(join(folder, 'out.csv'), 'utf8');
     for (const screen of [first.stdout, stdout]) expect(figuresMissing(screen, csv, result)).toEqual([]);
   }, 600_000);
 
   test("a question's losses come from its rows: one replica without fsync loses records in a power cut", async () => {
-    const flags = '--replicas 1,5 --flush none --partitions 2 --faults power-leader --seconds 0.1 --warmup 0.02';
+    const flags =
+      '--replicas 1,5 --flush none --partitions 2 --faults power-leader --rounds 1 --seconds 0.1 --warmup 0.02';
     const { stdout, result } = await bench(flags);
     const lost = result.survival.map(({ settings, verified }) => [
       settings.replicas,
@@ -179,30 +189,36 @@ describe.runIf(process.env['PROCESSES'] === '1')('whole benchmark runs', () => {
   }, 600_000);
 
   test('a far replica delays the row that waits for it, and does not lead', async () => {
-    const { result } = await bench('--far-replica 60ms --min-insync 2,3 --no-kill --seconds 0.1 --warmup 0.02');
+    const { result } = await bench(
+      '--far-replica 60ms --min-insync 2,3 --no-kill --rounds 1 --seconds 0.1 --warmup 0.02',
+    );
     const onAll = result.lightLoads!.filter(({ settings }) => settings.minInSyncReplicas === 3);
-    expect(onAll.map(({ p50Ms }) => p50Ms > 60)).toEqual([true, true]);
+    expect(onAll.map(({ p50Ms }) => p50Ms > 60)).toEqual([true]);
+    const alone = result.slicedRates!.find(
+      ({ writers, settings }) => writers === 1 && settings.minInSyncReplicas === 3,
+    )!;
+    expect(alone.rates[0]).toBeLessThan(1000 / 60);
     expect(result.cells).toHaveLength(2);
     for (const { rounds } of result.cells.filter(({ settings }) => !hadElection(result, settings)))
       expect(rounds[0]!.processes!.find(({ role }) => role === 'leader')!.node).toBe(2);
   }, 600_000);
 
-  test('a run on a busy machine is invalid from its first round, also if it is interrupted', async () => {
+  test('a run on a busy machine is invalid from its first slices, also if it is interrupted', async () => {
     // Three for each core, so that their share is large also beside all threads of the benchmark.
     const others = Array.from({ length: 3 * cpus().length }, () =>
       spawn(process.execPath, ['-e', 'setTimeout(process.exit, 12e4); (function spin() { setImmediate(spin); })()']),
     );
     onTestFinished(() => others.forEach((other) => void other.kill()));
-    const flags = '--acks all --no-kill --seconds 0.2 --warmup 0 --json out.json';
+    const flags = '--acks all --no-kill --rounds 6 --seconds 0.2 --warmup 0 --json out.json';
     const { code, stdout } = await varve(flags.split(' '), { nodeFlags: interruptingAt('--resume') });
     expect(code).toBe(130);
-    expect(stdout).toMatch(/Invalid run.*round 1: other programs.*What acks and flush/s);
+    expect(stdout).toMatch(/Invalid run.*the main table: other programs.*What acks and flush/s);
     expect(readResult(join(folder, 'out.json'))).toMatchObject({ unfinished: true, valid: false });
   }, 600_000);
 
   async function expectEmulatedLimits(onOutput?: () => void) {
     const limits = '--fsync-latency 20 --round-trip 10 --bandwidth 100Mbit --rounds 1 --no-kill --window 16';
-    const { stdout, result } = await bench(`${TINY} --preset quick ${limits}`, onOutput);
+    const { stdout, result } = await bench(`${TINY.replace('default', 'quick')} ${limits}`, onOutput);
     const { lightLoads, cells } = result;
     expect(lightLoads!.find(({ load }) => load === 'one')!.p50Ms).toBeGreaterThan(39);
     expect(cells[0]!.summary.mbPerSecond.max).toBeLessThan(100 / 8 / 2);
@@ -223,7 +239,7 @@ describe.runIf(process.env['PROCESSES'] === '1')('whole benchmark runs', () => {
   });
 
   test('reports the effect of acks, flush and codec, verified against the log', async () => {
-    const cells = '--acks 0,1 --flush async --compression zstd --size 100 --batch 16k';
+    const cells = '--preset default --acks 0,1 --flush async --compression zstd --size 100 --batch 16k';
     const shape = '--partitions 3 --replicas 2 --linger 1 --processes 2';
     const short = '--seconds 0.3 --warmup 0.03 --rounds 1 --no-kill --no-curves';
     const { stdout, result } = await bench(`${cells} ${shape} ${short} --dir data`);

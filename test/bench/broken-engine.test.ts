@@ -20,7 +20,19 @@ async function benchOf(
   const folder = temporaryDirectory();
   const program = plantMutant(mutant, join(folder, 'mutant'));
   const json = join(folder, 'result.json');
-  const args = ['bench', '--acks', 'all', '--flush', 'sync', ...SMALL, '--warmup', '0', '--no-curves'];
+  const args = [
+    'bench',
+    '--preset',
+    'default',
+    '--acks',
+    'all',
+    '--flush',
+    'sync',
+    ...SMALL,
+    '--warmup',
+    '0',
+    '--no-curves',
+  ];
   args.push('--strikes', `${strikes}`, '--simulate-power-cut');
   const code = await promisify(execFile)(process.execPath, [
     ...[program, ...args, '--faults', fault, '--dir', join(folder, 'data'), '--json', json],

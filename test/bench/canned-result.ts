@@ -167,7 +167,7 @@ export function cannedResult(preset: 'default' | 'start' | 'sustained' = 'defaul
     cells,
     comparisons: comparisonsOf(plan, cells),
     curves,
-    // The steady loads of a short run come with its rankings: see ranked-result.ts.
+    // The steady loads of a short run come with its main table: see sliced-result.ts.
     lightLoads: lightLoadsOf(plan)
       .filter(({ load }) => load === 'one' || !plan.oneChange)
       .map((one) => {

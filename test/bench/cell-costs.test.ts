@@ -1,6 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { type Moment, costsBetween, costsPerRecord, limitOf, syncQuantile } from '../../bench/round/cell-costs.js';
+import { limitOf } from '../../bench/result/limits.js';
+import { type Moment, costsBetween, costsPerRecord, syncQuantile } from '../../bench/round/cell-costs.js';
 import type { NodeStatus } from '../../src/cluster/status.js';
 
 describe('quantiles of the journal’s syncs', () => {

@@ -15,7 +15,7 @@ import type { BenchResult } from '../../bench/result/result.js';
 import { comparePairs, randomFrom } from '../../harness/statistics.js';
 import { varve } from '../cli/varve.js';
 import { cannedResult } from './canned-result.js';
-import { rankedResult } from './ranked-result.js';
+import { slicedResult } from './sliced-result.js';
 import { sharedDirectory } from '../temporary-directory.js';
 
 const TOLERANCE = 0.1;
@@ -136,7 +136,7 @@ describe('two results of the preset start', () => {
   /** Only the setting that the plan repeats has more than one round at its peak, each with up to 20 % of noise. */
   async function runAt(seed: number, { printed = 1, peak = 1, rounds = GATE_ROUNDS } = {}): Promise<BenchResult> {
     const random = randomFrom(seed);
-    const result = await rankedResult(() => printed * (0.95 + 0.1 * random()));
+    const result = await slicedResult(undefined, () => printed * (0.95 + 0.1 * random()));
     const repeated = gateSteps(result.plan).flatMap((step) => (step.kind === 'cell' ? cellName(step.cell) : []));
     const cells = result.cells.map((cell) => ({
       ...cell,
@@ -154,9 +154,9 @@ describe('two results of the preset start', () => {
     expect(await compared()).toMatchObject({ regressions: [], undecided: [], unmatched: [] });
   });
 
-  test('fail if the rates that they print have lost a third', async () => {
-    const { regressions } = await compared({ printed: 2 / 3 });
-    expect(regressions).toContain('cloud (emulated) acks=all sync 16k none 1k, one producer');
+  test("do not count the main table's slices as rounds, since a whole run can be faster than the next", async () => {
+    const { regressions, cells } = await compared({ printed: 0.85 });
+    expect([regressions, cells.map(({ load }) => load)]).toEqual([[], ['peak']]);
   });
 
   test('fail if the code has lost a third, although the emulated hardware hides that', async () => {

@@ -4,11 +4,11 @@ import { resultText, Screen } from '../../bench/report/table.js';
 import { measurementsOf } from '../../bench/result/measurement-list.js';
 import { randomFrom } from '../../harness/statistics.js';
 import { cannedResult } from './canned-result.js';
-import { rankedResult } from './ranked-result.js';
+import { slicedResult } from './sliced-result.js';
 import { figuresMissing } from './screen-figures.js';
 
 const random = randomFrom(3);
-const start = await rankedResult(() => 0.9 + 0.2 * random());
+const start = await slicedResult(undefined, () => 0.9 + 0.2 * random());
 
 function linesOf(csv: string): Record<string, string>[] {
   const [head, ...rows] = csv
@@ -28,7 +28,7 @@ test.each([
 });
 
 test('a figure that the CSV lacks is noticed', () => {
-  const csv = resultCsv({ ...start, rankings: [] });
+  const csv = resultCsv({ ...start, slicedRates: [] });
   expect(figuresMissing(resultText(start), csv, { measurements: measurementsOf(start) })).not.toEqual([]);
 });
 
@@ -37,17 +37,23 @@ test('the CSV has the loss of each fault, and the limit of each rate', () => {
   expect(lines).toContainEqual(
     expect.objectContaining({ acks: '1', flush: 'sync', load: 'cut-off', lost: '4800', lostSpanMs: '480' }),
   );
-  const small = lines.filter(({ load, batch, flush }) => load === 'pipelined' && batch === '16k' && flush === 'sync');
-  expect(new Set(small.map(({ acks, limitedBy }) => `${acks} ${limitedBy}`))).toEqual(
-    new Set(['all batches', '1 batches', '0 network']),
+  const safe = lines.filter(
+    ({ acks, flush, batch, compression, environment, round }) =>
+      `${acks} ${flush} ${batch} ${compression} ${environment} ${round}` === 'all sync 256k none cloud (emulated) all',
   );
+  expect(
+    safe
+      .filter(({ load }) => /writers|pipelined/.test(load))
+      .map(({ load, writers, limitedBy }) => `${load} ${writers} ${limitedBy}`),
+  ).toEqual(['writers 1 ', 'writers 16 ', 'writers 128 ', 'pipelined  network']);
 });
 
 test('a table is printed again only if it has changed, but the report always ends with the main one', () => {
   const screen = new Screen();
-  const titles = (text: string) => text.match(/^(What acks and flush|Throughput by batch)/gm) ?? [];
-  expect(titles(screen.tables({ ...start, survival: [] }, 'main'))).toEqual(['What acks and flush']);
-  expect(titles(screen.tables(start, 'main'))).toEqual(['What acks and flush']);
-  expect(screen.tables(start, 'main')).toBe('');
-  expect(titles(screen.report(start))).toEqual(['Throughput by batch', 'What acks and flush']);
+  const titles = (text: string) => text.match(/^What acks and flush/gm) ?? [];
+  const result = cannedResult();
+  expect(titles(screen.tables({ ...result, survival: [] }, 'main'))).toEqual(['What acks and flush']);
+  expect(titles(screen.tables(result, 'main'))).toEqual(['What acks and flush']);
+  expect(screen.tables(result, 'main')).toBe('');
+  expect(titles(screen.report(result))).toEqual(['What acks and flush']);
 });

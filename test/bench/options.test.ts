@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { planFrom } from '../../bench/plan/options.js';
 import { cellName, cellsOf, durabilityName, floorOf, roundSteps } from '../../bench/plan/plan.js';
-import { rankingsOf } from '../../bench/plan/rankings.js';
+import { columnsOf } from '../../bench/plan/main-table.js';
 import { strikesOf } from '../../bench/plan/strikes.js';
 import { parseScenario } from '../../bench/plan/scenario-file.js';
 
@@ -23,7 +23,7 @@ describe('flags become a plan', () => {
   test('naming its own values leaves the start preset as it is, and naming fewer only removes measurements', () => {
     const workOf = (flags: object): string[] => {
       const plan = planFrom({ preset: 'start', ...flags });
-      const ranked = rankingsOf(plan).flatMap(({ settings }) => settings);
+      const ranked = columnsOf(plan).flatMap(({ loads }) => loads.map(({ settings }) => settings));
       return [...cellsOf(plan), ...ranked, ...strikesOf(plan).flatMap(({ cells }) => cells)].map(cellName).sort();
     };
     expect(workOf({ acks: '0,1,all', flush: 'sync,async,none', batch: '1,16k,256k' })).toEqual(workOf({}));
@@ -34,16 +34,15 @@ describe('flags become a plan', () => {
   test('--acks or --flush alone plans the main table for each combination', () => {
     const plan = planFrom({ acks: '0,1,all', size: '100' });
     expect(cellsOf(plan).map(durabilityName)).toEqual([0, 1, 'all'].map((acks) => `acks=${acks}, flush=sync`));
-    expect(strikesOf(plan).map(({ fault }) => fault)).toEqual(['cut-off', 'power-all']);
+    expect(strikesOf(plan).map(({ fault }) => fault)).toEqual(['power-all', 'cut-off']);
     expect([plan.workload, plan.budgetSeconds! < 90]).toEqual([undefined, true]);
     expect(cellsOf(planFrom({ acks: '1,all', flush: 'sync,async' }))).toHaveLength(4);
-    for (const flags of [{ rounds: '3' }, { survival: 'cells' }, { curves: false }, { preset: 'default' }])
-      expect(planFrom({ acks: '0,1,all', ...flags }).preset).toBe('default');
+    expect(planFrom({ acks: '0,1,all', preset: 'default' }).mainTableOnly).toBeUndefined();
   });
 
-  test('a short run begins with the faults that show what acks and flush risk', () => {
+  test('a short run has each fault that shows what acks and flush risk', () => {
     const strikes = strikesOf(planFrom({ preset: 'start' })).map(({ fault, cells }) => `${fault} ${cells[0]!.flush}`);
-    expect(strikes.slice(0, 3)).toEqual(['cut-off sync', 'power-all sync', 'power-all none']);
+    expect(strikes).toEqual(expect.arrayContaining(['cut-off sync', 'power-all sync', 'power-all none']));
     expect(strikes).toHaveLength(7);
   });
 
@@ -91,7 +90,14 @@ describe('flags become a plan', () => {
   });
 
   test('flags with lists of values select the settings that are measured', () => {
-    const plan = planFrom({ acks: '0,all', flush: 'async', batch: '1,16k', compression: 'zstd', size: '1k' });
+    const plan = planFrom({
+      acks: '0,all',
+      flush: 'async',
+      batch: '1,16k',
+      compression: 'zstd',
+      size: '1k',
+      environment: 'local',
+    });
     expect(plan).toMatchObject({ acks: [0, 'all'], flush: ['async'], batch: ['record', 16384], recordBytes: [1024] });
     expect(cellsOf(plan).map(cellName)).toEqual([
       'acks=0 async 1 zstd 1k',
@@ -103,7 +109,7 @@ describe('flags become a plan', () => {
 
   test('every combination of the requested partitions, replicas, producers and lingers is measured', () => {
     const one = { acks: 'all', flush: 'sync', batch: '256k', compression: 'none', size: '1k' };
-    const plan = planFrom({ ...one, partitions: '1,64', producers: '1,8', linger: '5' });
+    const plan = planFrom({ ...one, partitions: '1,64', producers: '1,8', linger: '5', environment: 'local' });
     expect(plan.producers).toBe(8);
     expect(cellsOf(plan).map(cellName)).toEqual([
       'acks=all sync 256k none 1k, 1 partition, 1 producer, linger 5 ms',

@@ -7,7 +7,7 @@ import { type Browser, chromium, type Page } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { resultPage } from '../../bench/report/html.js';
 import { cannedResult } from './canned-result.js';
-import { rankedResult } from './ranked-result.js';
+import { slicedResult } from './sliced-result.js';
 
 /** Returns $CHROMIUM, or the first browser with a common name on the PATH. */
 function findBrowser(): string | undefined {
@@ -42,7 +42,7 @@ describe.skipIf(executablePath === undefined)('the page in a browser', () => {
   beforeAll(async () => {
     folder = mkdtempSync(join(tmpdir(), 'varve-page-'));
     const file = join(folder, 'report.html');
-    writeFileSync(file, resultPage({ ...(await rankedResult()), curves: cannedResult().curves! }));
+    writeFileSync(file, resultPage({ ...(await slicedResult()), curves: cannedResult().curves! }));
     address = pathToFileURL(file).href;
     browser = await chromium.launch({ executablePath: executablePath!, args: ['--no-sandbox'], timeout: 0 });
   });

@@ -1,43 +1,18 @@
 import { describe, expect, test } from 'vitest';
-import { latencyHistogram, recordLatency } from '../../bench/load/load.js';
 import { promiseOf, writesWithoutOneNode } from '../../bench/plan/guarantee.js';
+import { columnsOf, mainRows, pairsOf } from '../../bench/plan/main-table.js';
 import { type BenchFlags, planFrom } from '../../bench/plan/options.js';
-import { cellName, cellsOf, isIdempotent, recordsInFullBatches } from '../../bench/plan/plan.js';
-import { mainRows } from '../../bench/plan/rankings.js';
+import { cellName, cellsOf } from '../../bench/plan/plan.js';
 import { parseScenario } from '../../bench/plan/scenario-file.js';
 import { strikesOf } from '../../bench/plan/strikes.js';
-import { adviceFor } from '../../bench/report/advice.js';
 import { reportOf } from '../../bench/report/figures.js';
 import { resultPage } from '../../bench/report/html.js';
 import { overviewTables } from '../../bench/report/overview.js';
-import { comparedPairs } from '../../bench/report/row-comparisons.js';
-import { safetyCosts } from '../../bench/report/safety-cost.js';
+import { loadOf, rowChangesOf } from '../../bench/report/row-comparisons.js';
 import { resultText } from '../../bench/report/table.js';
-import { Findings } from '../../bench/result/findings.js';
-import { SingleProducer } from '../../bench/round/single-producer.js';
-import { cannedResult } from './canned-result.js';
+import { slicedResult } from './sliced-result.js';
 
 const plain = (text: string): string => text.replaceAll('\u202f', '').replace(/\s+/g, ' ');
-
-/** Measures a plan's main table on a cluster whose every write takes `writeMs`, and keeps each load that it was given. */
-async function measured(flags: BenchFlags, writeMs = 2, rateOf = (_cell, _plan) => 20_000) {
-  const plan = planFrom(flags);
-  const findings = new Findings();
-  const loads = [];
-  const single = new SingleProducer(plan, findings, { begin() {}, end() {} }, async (load, cell) => {
-    loads.push({ load, cell });
-    const latency = latencyHistogram();
-    recordLatency(latency, writeMs);
-    return { recordsPerSecond: rateOf(cell, load), p50Ms: writeMs, latency, consumerLatency: latency };
-  });
-  for (const round of [1, 2]) await single.rankAll(round);
-  await single.timeSteadyLoads();
-  await single.settleDoubts(() => true);
-  const { rankings, lightLoads } = findings;
-  const { workloadAdvice: _, ...canned } = cannedResult('start');
-  const result = { ...canned, plan, rankings, lightLoads, survival: [], lossByBatching: [], cells: [] };
-  return { loads, result: { ...result, ...adviceFor(result) } };
-}
 
 const QUESTIONS: [BenchFlags, string[]][] = [
   [{ acks: '0,1,all' }, ['all sync', '1 sync', '0 sync']],
@@ -55,7 +30,7 @@ const QUESTIONS: [BenchFlags, string[]][] = [
 
 describe.each(QUESTIONS)('the question %j', (flags, names) => {
   test('has a row for each combination of its values, and no other', async () => {
-    const { result } = await measured(flags);
+    const result = await slicedResult(flags);
     const [{ rows, leftColumns }, ...others] = overviewTables(reportOf(result));
     expect(rows.map((row) => row.slice(0, leftColumns).join(' '))).toEqual(names);
     expect([others, cellsOf(result.plan).length]).toEqual([[], names.length]);
@@ -76,85 +51,96 @@ describe.each(QUESTIONS)('the question %j', (flags, names) => {
 test.each([...QUESTIONS.map(([flags]) => flags), { preset: 'start' }])(
   'two compared rows of %j get loads that differ in one listed setting, and in what that forces',
   async (flags) => {
-    const { loads, result } = await measured(flags);
-    const costs = safetyCosts(reportOf(result));
-    const pairs = comparedPairs(costs, result.plan.mainTableOnly === true);
-    expect(pairs.length).toBeGreaterThan(0);
-    const note = plain(overviewTables(reportOf(result))[0].note);
-    for (const { changed, subject, base } of pairs) {
-      for (const { rows } of costs.columns) {
-        const [one, other] = [subject, base].map((row) => {
-          const { settings } = rows[costs.rows.indexOf(row)];
-          const isOfRow = ({ cell, load }) =>
-            load.countsReplicated && cellName(cell) === cellName({ producers: 1, ...settings });
-          const { load, cell } = loads.find(isOfRow);
-          // More records than the batches in flight hold would only wait in the producer.
-          const isLimited = isIdempotent(cell) || cell.client === 'java';
-          const isFull = isLimited
-            ? load.window >= recordsInFullBatches(cell)
-            : load.window === recordsInFullBatches(cell);
-          return { ...load, ...cell, window: isFull ? 'five batches' : load.window, idempotence: isIdempotent(cell) };
-        });
+    const changes = rowChangesOf(reportOf(await slicedResult(flags)));
+    expect(changes.length).toBeGreaterThan(0);
+    for (const { changed, subject, base, costs } of changes) {
+      expect(costs.length).toBeGreaterThan(0);
+      for (const { column } of costs) {
+        const [one, other] = [subject, base].map((row) => ({
+          ...loadOf(column, row).settings,
+          window: loadOf(column, row).window,
+        }));
         const differing = Object.keys({ ...one, ...other }).filter(
-          (name) => name !== changed.name && JSON.stringify(one[name]) !== JSON.stringify(other[name]),
+          (name) => name !== changed.name && one[name] !== other[name],
         );
-        // A window of 1,024 records fills five batches of some sizes and not of others.
-        const forced = { acks: ['idempotence'], batch: ['window'] }[changed.name] ?? [];
+        // Five batches in flight hold more records of some sizes than of others.
+        const forced = { acks: ['idempotence'], batch: ['window'], recordBytes: ['window'] }[changed.name] ?? [];
         expect(
           differing.filter((name) => !forced.includes(name)),
           changed.name,
         ).toEqual([]);
-        if (differing.includes('idempotence')) expect(note).toContain('Idempotence needs acks=all');
       }
     }
   },
 );
 
-test("the column of small batches has the defaults of Kafka's Java producer, on 12 partitions", async () => {
-  const { result } = await measured({ acks: '0,1,all' });
-  for (const { settings } of safetyCosts(reportOf(result)).columns[1].rows)
-    expect(settings).toMatchObject({ client: 'java', batch: 16_384, lingerMs: 5, partitions: 12 });
+test('batches and codecs are judged by the producer that does not wait, and a question says what a batch held', async () => {
+  const text = plain(resultText(await slicedResult({ batch: '1,16k', compression: 'none,zstd' })));
+  expect(text).toContain('batches of 16 KiB instead of batches of 1 record: no waiting: 14–18 times the records/s.');
+  expect(text).toMatch(
+    /zstd instead of no compression: no waiting: .*; no waiting, at 50 Mbit\/s: .*; 86 % fewer bytes; 2 instead of 1 µs/,
+  );
+  const [{ head, rows }] = overviewTables(reportOf(await slicedResult({ batch: '1,16k' })));
+  expect(rows.map((row) => row[head.findIndex((title) => title.endsWith('per batch'))])).toEqual(['1', '16']);
+});
+
+test('three replicas are the recommended row, and their cost is stated', async () => {
+  const text = plain(resultText(await slicedResult({ replicas: '1,3,5' })));
+  expect(text.match(/replication factor \d instead of replication factor \d/g)).toEqual([
+    'replication factor 3 instead of replication factor 1',
+    'replication factor 5 instead of replication factor 3',
+  ]);
 });
 
 test.each([
   [{ acks: '1,all' }, 'cloud', '--environment local'],
-  [{ idempotence: 'on,off' }, 'cloud', '--environment local'],
-  [{ replicas: '2,3' }, 'local', '--environment cloud'],
-  [{ acks: '1,all', rate: '5000' }, 'local', '--environment cloud'],
+  [{ replicas: '2,3' }, 'cloud', '--environment local'],
+  [{ acks: '1,all', rate: '5000' }, 'cloud', '--environment local'],
+  [{ acks: '1,all', environment: 'local' }, 'local', '--environment cloud'],
 ])('%j runs in the environment %s, and its table names the flag for the other', async (flags, name, flag) => {
-  const { result } = await measured(flags);
+  const result = await slicedResult(flags);
   expect(result.plan.environments.map((one) => one.name)).toEqual([name]);
   expect(plain(resultText(result))).toContain(flag);
+});
+
+test.each([
+  [{ rounds: '10' }, { pairs: 10 }],
+  [{ survival: 'none' }, { survival: 'none' }],
+  [{ curves: false }, { lightLoads: false }],
+  [{ rate: '5000' }, { ratePerSecond: 5000 }],
+])('%j changes only what it names in a question', (flags, change) => {
+  const question = { acks: '1,all', fsyncLatency: '4ms' };
+  expect(planFrom({ ...question, ...flags })).toEqual({ ...planFrom(question), ...change });
+});
+
+test('--rounds sets the pairs of the preset start too, but not in a scenario file', () => {
+  expect(planFrom({ preset: 'start', rounds: '50' })).toEqual({ ...planFrom({ preset: 'start' }), pairs: 50 });
+  const scenario = parseScenario('preset: start\nrounds: 3', 's.yaml');
+  expect([scenario.rounds, pairsOf(scenario)]).toEqual([3, 24]);
+});
+
+test.each([undefined, 'kafka'])('no column exceeds --window (%s)', async (remote) => {
+  const columns = columnsOf(planFrom({ acks: '1,all', compression: 'none,zstd', window: '20' }, remote));
+  expect(columns.flatMap(({ writers }) => writers ?? [])).toEqual([1, 16]);
+  const windows = columns.flatMap(({ loads }) => loads.map(({ window }) => window));
+  await slicedResult({ acks: '1,all', window: '20' }, undefined, ({ window }) => windows.push(window));
+  expect(Math.max(...windows)).toBe(20);
+});
+
+test.each([
+  [{ kill: false, faults: 'cut-off' }, '--faults: not with --no-kill'],
+  [{ survival: 'none', strikes: '2' }, '--strikes: not with --survival none'],
+  [{ kill: false, simulatePowerCut: true }, '--simulate-power-cut: not with --no-kill'],
+  [{ kill: false, survival: 'every' }, '--survival: not with --no-kill'],
+  [{ curves: false, rate: '100' }, '--rate: not with --no-curves'],
+  [{ processes: '2' }, 'add --preset default'],
+])('%j contradicts itself, and is refused', (flags, message) => {
+  expect(() => planFrom({ acks: '1,all', ...flags })).toThrow(message);
 });
 
 test('the lists of a scenario file, and single values, still filter the preset "default"', () => {
   for (const plan of [parseScenario('acks: [1, all]\nreplicas: [2, 3]', 's.yaml'), planFrom({ size: '1k' })])
     expect([plan.preset, plan.mainTableOnly]).toEqual(['default', undefined]);
-});
-
-test('--rate is the rate of the steady load alone', async () => {
-  const { loads } = await measured({ acks: '1,all', rate: '700' });
-  const kinds = loads.map(({ load }) => `${load.consumer} ${load.ratePerSecond}`);
-  expect(new Set(kinds)).toEqual(new Set(['undefined undefined', 'true 700']));
-});
-
-test('behind a long link, every round of throughput lasts ten writes', async () => {
-  const { loads } = await measured({ acks: '1,all' }, 240);
-  const lengths = loads.flatMap(({ load }) => (load.countsReplicated ? load.seconds : []));
-  expect(new Set(lengths)).toEqual(new Set([2.4]));
-});
-
-test.each([
-  [[1, 1], 2],
-  [[0.5, 0.5], 2],
-  [[0.5, 1.5], 2],
-  [[0.95, 0.8, 0.7], 3],
-])('rounds at %j of the rate end after %d, when no further one can decide', async (shares, rounds) => {
-  let round = 0;
-  const rateOf = (cell, load) =>
-    20_000 * (cell.acks === 'all' && !cell.client && load.window > 1 && !load.consumer ? shares[round++] : 1);
-  const { result } = await measured({ acks: '1,all' }, 2, rateOf);
-  expect(safetyCosts(reportOf(result)).columns.map(({ rows }) => rows[0].rates.length)).toEqual([rounds, 2]);
 });
 
 test("a preset's faults have the replication factor of its main table", () => {

@@ -38,17 +38,29 @@ test.each([
 ])('--%s reads every record back, reports its conclusions, and deletes only its own topics', async (kind, more) => {
   await open.createTopic({ name: `varve-bench-of-${kind}` });
   const before = await topics();
-  const flags = [...SHORT, ...more, ...'--acks 0,all --compression none,zstd --partitions 2 --p99 20'.split(' ')];
+  const flags = [
+    ...SHORT,
+    ...more,
+    ...'--preset start --acks 0,all --compression none,zstd --partitions 2 --p99 20'.split(' '),
+  ];
   const { code, stdout, stderr } = await varve('bench', `--${kind}`, addressOf(kind), ...flags, '--json', json);
   expect(code, stderr + stdout).toBe(0);
-  const { cells, survival, lightLoads, workloadAdvice } = readResult(json);
+  const { cells, survival, lightLoads, workloadAdvice, slicedRates } = readResult(json);
   for (const { settings, rounds } of cells) {
     expect(rounds).toMatchObject([{ errors: 0, verified: { lost: 0, misplaced: 0, outOfOrder: 0 } }]);
     expect(rounds[0]!.verified.verified).toBeGreaterThan(0);
     expect(rounds[0]!.compressionRatio > 1).toBe(settings.compression === 'zstd');
   }
   expect([cells.length, survival.length, lightLoads!.length]).toEqual([3, 0, 3]);
-  expect(stdout).toContain('Which acks and flush?  acks=all');
+  expect(stdout).toContain('Use acks=all');
+  const pipelined = slicedRates!.filter(
+    ({ writers, settings }) => writers === undefined && settings.client === undefined,
+  );
+  expect(pipelined.map(({ settings, compressionRatio }) => `${settings.acks} ${compressionRatio > 1}`)).toEqual([
+    'all false',
+    '0 false',
+    'all true',
+  ]);
   expect(workloadAdvice!.present.measured.bytesPerRecord).toBeGreaterThan(200);
   expect(await topics()).toEqual(before);
   expect((await varve('bench', '--rerun', json)).stderr).toContain(`name it again with --${kind}`);
@@ -150,7 +162,7 @@ test('--flush sync,none compares flush.messages=1 with the default of a Kafka cl
   });
   const finished = vi.spyOn(BatchBuilder.prototype, 'finishCompressed');
   onTestFinished(() => void vi.restoreAllMocks());
-  const flags = '--flush sync,none --seconds 0.05 --warmup 0 --window 8'.split(' ');
+  const flags = '--flush sync,none --rounds 3 --seconds 0.05 --warmup 0 --window 8'.split(' ');
   const { code, stdout, stderr } = await varve('bench', '--kafka', addressOf('kafka'), ...flags, '--json', json);
   expect(code, stderr + stdout).toBe(0);
   expect(created).toHaveBeenCalledTimes(4);

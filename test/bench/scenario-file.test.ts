@@ -5,7 +5,16 @@ import { parseScenario } from '../../bench/plan/scenario-file.js';
 test('the keys of a scenario file are the names of the flags', () => {
   const text = 'acks: [1, all]\nflush: sync\nbatch: [1, 16k]\nsize: 1k\nrounds: 9\nseconds: 0.5\nkill: false\n';
   expect(parseScenario(text, 'a.yaml')).toEqual(
-    planFrom({ acks: '1,all', flush: 'sync', batch: '1,16k', size: '1k', rounds: '9', seconds: '0.5', kill: false }),
+    planFrom({
+      preset: 'default',
+      acks: '1,all',
+      flush: 'sync',
+      batch: '1,16k',
+      size: '1k',
+      rounds: '9',
+      seconds: '0.5',
+      kill: false,
+    }),
   );
 });
 

@@ -45,7 +45,7 @@ describe.each(COMPRESSIONS)('batches as a log holds them (%s)', (compression) =>
       holes: 0,
       findings: [],
     });
-    const ratio = verifier.plainBytes / verifier.storedBytes;
+    const ratio = verifier.sizesOf(0).plainBytes / verifier.sizesOf(0).storedBytes;
     if (compression === 'none') expect(ratio).toBe(1);
     else expect(ratio).toBeGreaterThan(1.3);
   });
