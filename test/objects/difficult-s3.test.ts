@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import { expect, test, vi } from 'vitest';
-import { adminOf, consume, produce, values } from '../backup/clients.js';
+import { adminOf, produce } from '../backup/clients.js';
 import { smallCluster } from '../backup/small-cluster.js';
 import { varve } from '../cli/varve.js';
 import { sized } from '../size.js';
@@ -37,7 +37,7 @@ async function startTiered(mock: MockS3, count = 2) {
     written.map((value) => ({ topic: 'clicks', value })),
   );
   await expect.poll(() => node.partition('clicks', 0).tier?.local.offset, PATIENCE).toBe(count - 1);
-  return { node, written };
+  return written;
 }
 
 // At full size each condition has a run of its own.
@@ -51,7 +51,7 @@ test.each(MIXES.map((mix) => [mix.map(({ name }) => name).join('; '), mix] as co
     const mock = await MockS3.start();
     const { url } = mock;
     for (const { apply } of mix) apply(mock);
-    const { node, written } = await startTiered(mock, sized(2, 20));
+    const written = await startTiered(mock, sized(2, 20));
     await succeed('partition', 'verify-objects');
     expect(await succeed('backup', 'recover-topics', url)).toMatchObject([
       { partitions: [{ ranges: [[0, written.length - 1]] }] },
@@ -63,7 +63,8 @@ test.each(MIXES.map((mix) => [mix.map(({ name }) => name).join('; '), mix] as co
     await succeed('backup', 'verify', url);
     await succeed('backup', 'restore', url, '--data', newDirectory(), '--cluster-id', 'restored');
     await succeed('backup', 'restore-topics', url, '--topic', 'clicks=copy');
-    expect(values(await consume(node, 'copy'))).toEqual(written);
+    const { stdout } = await varve('consume', 'copy', '--exit-at-end');
+    expect(stdout.trimEnd().split('\n')).toEqual(written);
   },
 );
 
