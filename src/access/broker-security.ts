@@ -15,6 +15,8 @@ export interface ClientAccess {
   readonly names: readonly string[];
   /** The client logged in as a stored user who has since been removed. Nothing is allowed any more: close its connection. */
   readonly isRevoked: boolean;
+  /** Whether ACLs apply to the client. If not, it may do everything. @internal */
+  readonly isBound: boolean;
   /** Whether the client may perform the operation on the resource, or without a resource on the cluster as a whole. */
   allows(operation: Operation, resource?: Resource): boolean;
   /** Whether the client has any right on the resource, or on the cluster. If not, it must not learn whether the resource exists. */
@@ -169,6 +171,9 @@ function clientAccess(
     principal,
     get isRevoked() {
       return isRevoked();
+    },
+    get isBound() {
+      return security.binds(client);
     },
     allows,
     allowsSome,

@@ -5,7 +5,7 @@
  * The users and rules that the cluster stores are a second layer: a right from either counts unless a stored rule denies it, and a
  * user of the file hides a stored one.
  */
-import type { AclClient } from './access-model.js';
+import type { AclClient, StoredChange } from './access-model.js';
 import { AccessState } from './access-state.js';
 import type { Environment, Timer } from '../system/environment.js';
 import { VarveError } from '../errors/errors.js';
@@ -124,6 +124,19 @@ export class NodeSecurity {
     this.#grants = new Grants(stored);
     this.#isCurrent = isCurrent;
     this.#combine();
+  }
+
+  /** Answers a question about rights as if these changes were stored. @param ask must not wait, so that no request meets those rights */
+  supposing(changes: readonly StoredChange[], ask: () => boolean): boolean {
+    const stored = this.#stored;
+    const changed = new AccessState(stored.snapshot());
+    changed.apply(changes);
+    this.follow(changed, this.#isCurrent);
+    try {
+      return ask();
+    } finally {
+      this.follow(stored, this.#isCurrent);
+    }
   }
 
   get isCurrent(): boolean {

@@ -22,6 +22,7 @@ export function sessionRoutes(data: ClusterData, logins: Logins): Hono<HttpEnv> 
     canLogIn: logins.hasUsers,
     isAdmin: caller?.isAdmin ?? false,
     isMonitor: caller?.isMonitor ?? false,
+    isRestricted: caller?.access.isBound ?? true,
     cluster: caller === undefined ? null : { id: clusterId, node: nodeId, version: VERSION },
     features: { queues: data.hasQueues, faults: data.processes !== undefined },
   });

@@ -27,6 +27,7 @@ const NO_ACCESS: ClientAccess = {
   // A user without a name never exists, so this principal has no rights.
   principal: '[true]',
   isRevoked: false,
+  isBound: true,
   allows: no,
   mayKnow: no,
   allowsSome: no,

@@ -9,6 +9,7 @@ import { VarveError } from '../../errors/errors.js';
 import { printable } from '../../input/terminal-text.js';
 import { shown } from '../../errors/shown.js';
 import { type AccessChange, ANONYMOUS, checkPatterns, toStoredChanges } from '../../access/access-changes.js';
+import type { ClientAccess } from '../../access/broker-security.js';
 import { type AccessDescription, describeUser } from '../../access/access-listing.js';
 import { unmatchedIn } from '../../access/unmatched-rules.js';
 import type { Controller } from '../control/controller.js';
@@ -134,6 +135,13 @@ export class ClusterAccess {
    */
   async change(changes: readonly AccessChange[], { by, origin = NO_CLIENT }: ChangeAccessOptions = {}): Promise<void> {
     await this.store(await toStoredChanges(changes), by?.names, origin);
+  }
+
+  /** Whether these changes would take `admin` on the cluster from the client that makes them. @throws as `change` @internal */
+  async wouldLockOut(changes: readonly AccessChange[], by: ClientAccess): Promise<boolean> {
+    const wanted = await toStoredChanges(changes);
+    await this.#catchUp();
+    return this.#parts.security.supposing([...wanted, ...this.#keepAdmin(wanted, by.names)], () => !by.allows('admin'));
   }
 
   /** The virtual host of this name, whether it is stored or configured. */

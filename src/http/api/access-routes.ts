@@ -1,6 +1,7 @@
 /** The console's routes for users, rights and quotas that RabbitMQ's API lacks. The node validates every value. */
 import type { AccessChange } from '../../access/access-changes.js';
 import type { AclRule } from '../../access/access-model.js';
+import { VarveError } from '../../errors/errors.js';
 import { DEFAULT_VHOST } from '../../exchange/routing/names.js';
 import type { None, Rule } from './contract.js';
 import type { Call, Handlers } from './handler.js';
@@ -41,17 +42,17 @@ export const accessRoutes = {
       rocketmq: optional(flag),
       tags: optional(listOf(text(), MAX_TAGS)),
     },
-    handle: ({ user, ...rest }, call) => change(call, { type: 'set-user', name: user, ...rest }),
+    handle: ({ user, ...rest }, call) => change(call, { type: 'set-user', name: user, ...rest }, 'varve user set'),
   },
 
   'POST /v1/rule/add': {
     fields: { rule },
-    handle: (request, call) => change(call, { type: 'add-rule', rule: request.rule as AclRule }),
+    handle: (request, call) => change(call, { type: 'add-rule', rule: request.rule as AclRule }, 'varve acl add'),
   },
 
   'POST /v1/rule/remove': {
     fields: { rule },
-    handle: (request, call) => change(call, { type: 'remove-rule', rule: request.rule as AclRule }),
+    handle: (request, call) => change(call, { type: 'remove-rule', rule: request.rule as AclRule }, 'varve acl remove'),
   },
 
   'POST /v1/quota/set': {
@@ -75,8 +76,13 @@ function secret(value: unknown): string {
   return value as string;
 }
 
-async function change({ caller, data }: Call, wanted: AccessChange): Promise<None> {
+/** @param command makes the same change, even if that locks somebody out */
+async function change({ caller, data }: Call, wanted: AccessChange, command: string): Promise<None> {
   caller.require('admin');
+  if (await data.node.access.wouldLockOut([wanted], caller.access)) {
+    const advice = `have another administrator make it, or use "${command}"`;
+    throw new VarveError('INVALID_ARGUMENT', `this change would take admin on the cluster from you: ${advice}`);
+  }
   await data.node.access.change([wanted], { by: caller.access, origin: caller.origin });
   return {};
 }

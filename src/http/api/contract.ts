@@ -114,7 +114,7 @@ export interface Routes {
 
   /**
    * Describes users, rights and quotas. Requires admin on the cluster, as do the routes that change them. RabbitMQ's API
-   * changes permissions and policies, and removes users.
+   * changes permissions and policies, and removes users. A change that would take admin on the cluster from its own caller is refused.
    */
   'GET /v1/access': Route<None, Access>;
   /** Adds or changes a user; omitted fields are unchanged. `rocketmq` also stores `password` in plain text, for signatures. */
@@ -192,6 +192,8 @@ export interface Session {
   isAdmin: boolean;
   /** Whether the caller has admin or describe on the cluster, or the tag `monitoring`. */
   isMonitor: boolean;
+  /** Whether ACLs apply to the caller, so that lists may leave something out. */
+  isRestricted: boolean;
   /** The cluster's id, and this node's id and version; null unless the caller is authenticated. */
   cluster: { id: string; node: number; version: string } | null;
   /**
