@@ -146,7 +146,7 @@ export interface Activity {
   connections: ConnectionActivity;
   /** The traffic totals of each listener. */
   traffic: TrafficActivity;
-  /** This node's queue consumers. */
+  /** This node's queue consumers, and the clients' workers in the shards that it leads. */
   consumers: ConsumerActivity;
   /** Members of the groups that this node coordinates, or members connected to it. */
   members: MemberActivity;

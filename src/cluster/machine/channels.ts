@@ -31,10 +31,11 @@ export type ChannelHandler<Request, Response> = (
   client?: Pick<ClientAccess, 'isDenied' | 'denied'>,
 ) => Response | Promise<Response>;
 
-/** Varve's own handlers also get the client's `Origin`, and all its rights. */
+/** Varve's own handlers also get the client's `Origin`, its address, and all its rights. */
 export type ClientDenials = Parameters<ChannelHandler<never, never>>[2] & {
   readonly origin: Origin;
   readonly access?: SessionAccess['rights'];
+  readonly address?: string;
 };
 
 /** Settings of `Channel.serve`. */

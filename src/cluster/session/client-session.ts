@@ -571,6 +571,7 @@ export class ClientSession {
       (identity) => ({
         ...this.#access.denials,
         access: this.#access.rights,
+        address: this.#connection.remote,
         origin: originOf(this.#connection, identity, this.#host.environment),
       }),
       () => this.#access.require('admin', undefined),

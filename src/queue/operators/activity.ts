@@ -1,4 +1,4 @@
-/** Reports queue activity for operators: this node's consumers, and statistics of the queues whose shards it leads. */
+/** Reports queue activity for operators: this node's consumers, and the workers and queue statistics of the shards that it leads. */
 import { type ActivitySource, type ConsumerActivity, type Environment, Pacer, type QueueActivity } from '../../main.js';
 import { LocalConsumer } from '../consumers/consumer.js';
 import type { Hold } from '../shard/holders.js';
@@ -9,7 +9,8 @@ import type { DateOf, WallTime } from '../../conventions/log-time.js';
 export function queueActivity(shards: Shards, environment: Environment): ActivitySource {
   const pacer = new Pacer(environment);
   return {
-    consumers: async () => (await Promise.all(shards.all.map((shard) => consumersOf(shard, pacer)))).flat(),
+    consumers: async () =>
+      (await Promise.all(shards.all.flatMap((shard) => [consumersOf(shard, pacer), workersOf(shard, pacer)]))).flat(),
     queues: async () => (await Promise.all(shards.all.map((shard) => ledQueues(shard, pacer)))).flat(),
   };
 }
@@ -36,6 +37,36 @@ async function consumersOf({ index, handle, lastSession }: Shard, pacer: Pacer):
       unacknowledged: holders === undefined ? null : held,
       heldSince: since,
     };
+  });
+}
+
+/** A client's worker belongs to no node, so its shard's leader reports it. */
+async function workersOf({ index, handle: { local }, leases }: Shard, pacer: Pacer): Promise<ConsumerActivity[]> {
+  if (local?.isLeading !== true || local.machine.state.workers.size === 0) return [];
+  const { workers, sessions, queues, holds } = local.machine.state;
+  const dateOf = local.clock.converter();
+  const oldest = new Map<string, Hold>();
+  for (const hold of holds.values()) {
+    if (workers.withId(hold.session) === undefined) continue;
+    const id = consumerId(index, hold.session, hold.id);
+    if (!oldest.has(id)) oldest.set(id, hold);
+  }
+  const consumers = [...workers.values()].flatMap((worker) => {
+    const client = {
+      listener: 'varve',
+      address: leases.of(local, worker).address,
+      user: worker.user || null,
+      name: '',
+    };
+    return Array.from(sessions.get(worker.id)!.consumers.values(), (consumer) => {
+      return { consumer, client, queue: queues.get(consumer.queue)!.queue.name };
+    });
+  });
+  return pacer.map(consumers, ({ consumer, client, queue }) => {
+    const id = consumerId(index, consumer.session, consumer.id);
+    const hold = oldest.get(id);
+    const heldSince = hold === undefined ? null : dateOf(hold.deliveredAt);
+    return { id, queue, tag: '', client, prefetch: consumer.prefetch, unacknowledged: consumer.held, heldSince };
   });
 }
 

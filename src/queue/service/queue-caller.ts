@@ -22,6 +22,8 @@ const DELIVERIES_PER_WORKER = 64;
 export interface ChannelClient {
   readonly access: Requester['access'] & { readonly names: readonly string[] };
   readonly origin: Origin;
+  /** As "host:port". */
+  readonly address: string;
 }
 
 /** The bytes that the requests of all clients hold on a node. */
@@ -33,6 +35,7 @@ export class HeldBytes {
 export class QueueCaller implements Requester {
   readonly access: ChannelClient['access'];
   readonly origin: Origin;
+  readonly address: string;
   readonly #node: Node;
   readonly #held: HeldBytes;
   readonly #queueOf: (name: string) => Queue | undefined;
@@ -41,10 +44,11 @@ export class QueueCaller implements Requester {
     node: Node,
     held: HeldBytes,
     queueOf: (name: string) => Queue | undefined,
-    { access, origin }: ChannelClient,
+    { access, origin, address }: ChannelClient,
   ) {
     this.access = access;
     this.origin = origin;
+    this.address = address;
     this.#node = node;
     this.#held = held;
     this.#queueOf = queueOf;

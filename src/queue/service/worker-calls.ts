@@ -104,6 +104,7 @@ export class WorkerService implements Served<WorkerCalls> {
     const deadline = environment.monotonic() + waitMs;
     lease.heardAt = environment.monotonic();
     lease.poll = poll;
+    lease.address = this.#caller.address;
     leader.machine.workerSignal(worker).fire();
     try {
       for (;;) {

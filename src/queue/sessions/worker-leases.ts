@@ -24,6 +24,8 @@ export interface Lease {
   heardAt: number;
   /** The waiting poll. A newer one takes its place, and so ends it. */
   poll: { isAbandoned(): boolean } | undefined;
+  /** Where the last poll came from; empty before the first. */
+  address: string;
   /** No later delivery has been sent to the client, by this leader or an earlier one. */
   lastSent: number;
   /** The step under way that takes deliveries back. No poll may send any meanwhile. */
@@ -54,6 +56,7 @@ export class WorkerLeases {
       lease = {
         heardAt,
         poll: undefined,
+        address: '',
         lastSent: machine.state.last.delivery,
         recall: undefined,
         authorizedAt: -Infinity,
