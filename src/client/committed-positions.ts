@@ -111,7 +111,7 @@ export class CommittedPositions {
 
   /**
    * Commits take effect in the order of the calls, even if their positions are still being looked up.
-   * @throws VarveError CONSUMER_FENCED if another consumer has taken over one of the partitions; TIMEOUT, CLOSED
+   * @throws VarveError CONSUMER_FENCED if a reset or another consumer has taken over one of the partitions; TIMEOUT, CLOSED
    */
   async commit(positions: readonly PlacedPosition[] | Promise<readonly PlacedPosition[]>): Promise<void> {
     const earlier = this.#lastQueued;
@@ -126,7 +126,7 @@ export class CommittedPositions {
     if (lost.length === 0) return;
     throw new VarveError(
       'CONSUMER_FENCED',
-      `a newer consumer of group "${this.#name}" has taken over ${lost.join(', ')}: this consumer can no longer commit offsets there. Close one of them, or give them different names or partitions`,
+      `the offsets of group "${this.#name}" in ${lost.join(', ')} were reset, or a newer consumer has taken them over: this consumer can no longer commit there. After a reset, start it again. Give two consumers different names or partitions`,
     );
   }
 

@@ -186,7 +186,7 @@ test('dead letters are edited and redriven, and those that do not fit the target
   expect(await call('POST /v1/queue/purge', { queue: 'work' })).toEqual({ purged: 2 });
   expect((await call('GET /v1/queues', { deadLetters: true })).items).toMatchObject([{ name: 'dead' }]);
   const { ref, deadLetter } = (await call('GET /v1/queue/messages', { queue: 'dead' })).messages[1]!;
-  expect(deadLetter).toEqual({ queue: 'work', reason: 'overflow' });
+  expect(deadLetter).toEqual({ queue: 'work', reason: 'overflow', detail: null });
   await call('POST /v1/queue/resend', { queue: 'dead', ref, body: utf8('two'), headers: { fixed: true } });
   expect(await call('POST /v1/queue/redrive', { queue: 'dead', refs: [ref] })).toMatchObject({
     moved: 0,

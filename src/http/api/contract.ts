@@ -334,13 +334,13 @@ export interface TopicRow {
   isInternal: boolean;
   partitions: number;
   replicas: number;
-  /** The number of partitions without a leader. The topic's other figures leave them out. */
+  /** The number of partitions without a leader. */
   offline: number;
   underReplicated: number;
-  /** The number of records: an upper bound, because of compaction and transaction markers. */
-  records: number;
-  /** The size of one replica. */
-  sizeBytes: number;
+  /** The number of records: an upper bound, because of compaction and transaction markers. Null unless every partition's leader answered. */
+  records: number | null;
+  /** The size of one replica; null if `records` is. */
+  sizeBytes: number | null;
   /** Records appended per second. */
   rate: Rate;
 }
@@ -384,7 +384,7 @@ export interface TopicRecord {
 export interface Search {
   /** Text to find. The case of ASCII letters is ignored. */
   search?: string;
-  /** The part of a message to search. Default: all parts. A queue message's key is its id or its routing key. */
+  /** The part of a message to search. Default: all parts. A queue message's key is its id or its routing key, and a failed job's error counts as a header. */
   in?: 'key' | 'body' | 'headers';
 }
 
@@ -613,8 +613,8 @@ export interface QueueMessage {
    * `basic.get`, or if the consumer has been cancelled.
    */
   held: { since: number; consumer: ConsumerRow | null } | null;
-  /** The queue that dead-lettered the message, and why: 'rejected', 'expired', 'overflow' or 'delivery-limit'. */
-  deadLetter: { queue: string; reason: string | null } | null;
+  /** The queue that dead-lettered the message, and why: 'rejected', 'expired', 'overflow' or 'delivery-limit'. `detail` is a failed job's error. */
+  deadLetter: { queue: string; reason: string | null; detail: string | null } | null;
 }
 
 /**
@@ -657,7 +657,7 @@ export interface ConsumerRow {
   node: number;
   /** The consumer tag, if the protocol has one. */
   tag: string;
-  /** The consumer's connection; null for a consumer inside the node. */
+  /** The consumer's connection; null for a consumer inside the node. A worker's address is empty until it has reached a new leader. */
   connection: Pick<ConnectionRow, 'id' | 'listener' | 'address' | 'user' | 'name'> | null;
   /** The consumer's prefetch limit; 0 means no limit. */
   prefetch: number;

@@ -37,10 +37,11 @@ export interface Position {
 const PARTS: Parts<Message> = {
   key: (message) => [message.id, routeOf(message)?.routingKey],
   body: ({ body }) => [body],
-  headers: ({ properties = {}, correlationId, group }) => [
+  headers: ({ properties = {}, correlationId, group, deadLetterDetail }) => [
     ...Object.entries(properties).flat().map(String),
     correlationId,
     group,
+    deadLetterDetail,
   ],
 };
 
@@ -170,7 +171,13 @@ async function shownMessage(
     dueAt: state === 'delayed' ? dueDateOf(page, index) : null,
     held,
     deadLetter:
-      deadLetterQueue === undefined ? null : { queue: deadLetterQueue, reason: message.deadLetterReason ?? null },
+      deadLetterQueue === undefined
+        ? null
+        : {
+            queue: deadLetterQueue,
+            reason: message.deadLetterReason ?? null,
+            detail: message.deadLetterDetail ?? null,
+          },
   };
 }
 

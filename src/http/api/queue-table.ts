@@ -35,9 +35,12 @@ export async function measureQueues(
     const counts =
       now === undefined ? null : countsOf(now, earlier?.value.figures.get(queue.id), earlier?.elapsedMs ?? 0);
     if (row.topic === undefined || counts === null) return { ...row, counts };
-    const topic = topicRows.get(row.topic);
-    if (topic === undefined || topic.offline > 0) return { ...row, counts: null };
-    const { records: ready, sizeBytes: readyBytes, rate: publishRate } = topic;
+    const {
+      records: ready = null,
+      sizeBytes: readyBytes = null,
+      rate: publishRate = null,
+    } = topicRows.get(row.topic) ?? {};
+    if (ready === null || readyBytes === null) return { ...row, counts: null };
     return { ...row, counts: { ...counts, ready, readyBytes, publishRate, deliverRate: null, ackRate: null } };
   });
   return { at, unreachable, size: rows.length, rows, figures };

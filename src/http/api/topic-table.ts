@@ -43,10 +43,11 @@ export function topicRow(topic: TopicView, ranges: Ranges = [], earlier?: Earlie
     replicas: 0,
     offline: 0,
     underReplicated: 0,
-    records: 0,
-    sizeBytes: 0,
+    records: null,
+    sizeBytes: null,
     rate: null,
   };
+  const known = { partitions: 0, records: 0, sizeBytes: 0 };
   for (const [index, { leader, replicas, inSyncReplicas }] of partitions.entries()) {
     row.replicas = Math.max(row.replicas, replicas.length);
     if (leader === 0) row.offline++;
@@ -54,11 +55,12 @@ export function topicRow(topic: TopicView, ranges: Ranges = [], earlier?: Earlie
     if (ranges[index] === undefined) continue;
     const { end, sizeBytes, records } = ranges[index];
     const rate = rateOf(end, before?.[index]?.end, earlier?.elapsedMs ?? 0);
-    row.records += records;
-    row.sizeBytes += sizeBytes;
+    known.partitions++;
+    known.records += records;
+    known.sizeBytes += sizeBytes;
     if (rate !== null) row.rate = (row.rate ?? 0) + rate;
   }
-  return row;
+  return known.partitions < partitions.length ? row : { ...row, records: known.records, sizeBytes: known.sizeBytes };
 }
 
 export interface LogEndTable extends Sampled {
