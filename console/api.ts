@@ -25,12 +25,23 @@ export async function call<Name extends RouteName>(
   return (await send(method, urlOf(route, isRead ? request : {}), isRead ? undefined : request, signal)).json();
 }
 
-/** Calls RabbitMQ's API. @param path the path segments under /api @throws Error with a message for a person */
-export async function manage(method: string, path: string[], body?: object): Promise<Response> {
-  // Browsers resolve "." and ".." segments, even escaped ones, so the request would go to another route.
-  const lost = path.find((part) => /^\.{0,2}$/.test(part));
-  if (lost !== undefined) throw new Error(`the console cannot use the name "${lost}"`);
-  return send(method, `/api/${path.map(encodeURIComponent).join('/')}`, body);
+/** Calls RabbitMQ's API. @param path the path segments under /api @param fields the body, or the query of a GET @throws Error with a message for a person */
+export async function manage(method: string, path: string[], fields?: object): Promise<Response> {
+  const url = `/api/${path.map((part) => encodeURIComponent(addressable(part))).join('/')}`;
+  return method === 'GET' ? send(method, withQuery(url, fields ?? {})) : send(method, url, fields);
+}
+
+/** Browsers resolve "." and ".." segments, even escaped ones, so a request would go to another route. */
+function addressable(name: string): string {
+  if (/^\.{0,2}$/.test(name)) throw new Error(`the console cannot use the name "${name}"`);
+  return name;
+}
+
+/** The name that a form gives to something new. @throws Error if the console could not show or remove it */
+export function newName(typed = ''): string {
+  const name = typed.trim();
+  if (/^[\s\p{Default_Ignorable_Code_Point}]*$/u.test(name)) throw new Error('give a name with a visible character');
+  return addressable(name);
 }
 
 async function send(method: string, url: string, body?: object, signal?: AbortSignal): Promise<Response> {

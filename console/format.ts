@@ -13,6 +13,8 @@ const known =
     value === null || value === undefined ? UNKNOWN : format(value);
 
 export const count = known(WHOLE.format);
+/** For a count that is taken from offsets, which compaction and transaction markers also use up. */
+export const upTo = known((value) => (value === 0 ? '0' : `up to ${WHOLE.format(value)}`));
 export const rate = known((value) => `${SHORT.format(value)}/s`);
 export const percent = known((share) => `${Math.round(share * 100)}%`);
 export const latency = known((ms) => `${Number(ms.toPrecision(2))} ms`);

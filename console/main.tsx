@@ -5,6 +5,7 @@ import type { Session } from './api.js';
 import { Dialogs } from './components/dialog.js';
 import { Empty, Failure, Loaded, View } from './components/layout.js';
 import { Sidebar } from './components/sidebar.js';
+import { IsRestricted } from './components/table.js';
 import { param, useLocation } from './location.js';
 import { usePoll } from './polling.js';
 import { AccessView } from './views/access.js';
@@ -68,7 +69,9 @@ function Frame({ session }: { session: Session }): VNode {
     <div class="frame">
       <Sidebar session={session} onSkip={() => main.current!.focus()} />
       <main ref={main} tabIndex={-1}>
-        <CurrentView key={view} session={session} />
+        <IsRestricted value={session.isRestricted}>
+          <CurrentView key={view} session={session} />
+        </IsRestricted>
       </main>
       <Dialogs />
     </div>

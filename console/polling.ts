@@ -3,6 +3,8 @@ import { useEffect, useState } from 'preact/hooks';
 import { call, events, type RequestOf, type ResponseOf, type RouteName } from './api.js';
 
 export const POLL_MS = 2000;
+/** A frozen node leaves a request open, and what the page shows must not pass for current until that times out. */
+const OVERDUE_MS = 10_000;
 
 /** The result of polling. After a failure, `data` is the last successful response. */
 export interface Polled<Data> {
@@ -39,14 +41,19 @@ export function usePoll<Name extends RouteName>(
   useEffect(() => {
     const controller = new AbortController();
     const { signal } = controller;
+    const fail = (error: string): void => {
+      if (!signal.aborted) setPolled(({ data }) => ({ data, error }));
+    };
     void (async () => {
       for (await whenVisible(); !signal.aborted; await sleep(intervalMs).then(whenVisible)) {
+        const overdue = setTimeout(fail, OVERDUE_MS, `the node at ${location.host} has not answered for a while`);
         try {
           const data = await call(route, request, signal);
           if (!signal.aborted) setPolled({ data });
         } catch (error) {
-          if (!signal.aborted) setPolled(({ data }) => ({ data, error: (error as Error).message }));
+          fail((error as Error).message);
         }
+        clearTimeout(overdue);
       }
     })();
     return () => controller.abort();

@@ -124,7 +124,9 @@ export function Loaded<Data extends object>({ from: { data, error }, what, child
   const unreachable = (data as { unreachable?: number[] } | undefined)?.unreachable ?? [];
   return (
     <>
-      {error && <Failure message={error}>{data && 'What you see is out of date. '}Trying again…</Failure>}
+      {error && (
+        <Failure message={error}>{data && <b class="stale">What you see is out of date. </b>}Trying again…</Failure>
+      )}
       {!error && !data && (
         <p class="empty loading" role="status">
           Loading {what}…

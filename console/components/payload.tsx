@@ -6,9 +6,18 @@ import { bytes, visible, visibleLines } from '../format.js';
 import { Badge } from './layout.js';
 import { Scroller } from './table.js';
 
-/** Display limits; more would stall the page. The download has everything. */
-const SHOWN = { preview: 200, json: 128 * 1024, text: 1024 * 1024, hex: 64 * 1024, depth: 32 };
-const JSON_TOKEN = /"(?:[^"\\]|\\.)*"|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s{}[\],:]+/g;
+/** Display limits; more would stall the page. Each click shows `factor` times as much. The download has everything. */
+const SHOWN = {
+  preview: 200,
+  first: 8 * 1024,
+  factor: 4,
+  json: 128 * 1024,
+  text: 1024 * 1024,
+  hex: 64 * 1024,
+  depth: 32,
+};
+/** The last string of a first part may be unfinished. */
+const JSON_TOKEN = /"(?:[^"\\]|\\.)*"?|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s{}[\],:]+/g;
 
 function bytesOf({ encoding, data }: ShownPayload): Uint8Array<ArrayBuffer> {
   return encoding === 'utf8'
@@ -23,7 +32,7 @@ const isBinary = ({ encoding, data }: ShownPayload): boolean => encoding === 'ba
 
 function hexDump(all: Uint8Array): string {
   const lines = [];
-  for (let at = 0; at < Math.min(all.length, SHOWN.hex); at += 16) {
+  for (let at = 0; at < all.length; at += 16) {
     const line = all.subarray(at, at + 16);
     const text = String.fromCharCode(...line).replace(/[^ -~]/g, '.');
     lines.push(`${at.toString(16).padStart(6, '0')}  ${hex(line).padEnd(47)}  ${text}`);
@@ -113,11 +122,14 @@ function Contents({ label, of }: { label: string; of: ShownPayload }): VNode {
   }, [of]);
   const [chosen, choose] = useState<string>();
   const mode = modes.find((each) => each === chosen) ?? modes[0];
+  const [wanted, setWanted] = useState(SHOWN.first);
+  const [length, most] = mode === 'Hex' ? [of.bytes, SHOWN.hex] : [of.data.length, SHOWN.text];
+  const shown = Math.min(wanted, most);
   const contents = useMemo(() => {
-    if (mode === 'Hex') return hexDump(bytesOf(of));
-    return mode === 'JSON' ? formatted(of.data) : visibleLines(of.data.slice(0, SHOWN.text));
-  }, [of, mode]);
-  const isCut = of.isTruncated || (mode === 'Hex' ? of.bytes > SHOWN.hex : of.data.length > SHOWN.text);
+    if (mode === 'Hex') return hexDump(bytesOf(of).subarray(0, shown));
+    return (mode === 'JSON' ? formatted : visibleLines)(of.data.slice(0, shown));
+  }, [of, mode, shown]);
+  const isCut = of.isTruncated || length > shown;
   return (
     <div class="payload">
       <div class="actions">
@@ -142,6 +154,11 @@ function Contents({ label, of }: { label: string; of: ShownPayload }): VNode {
       <Scroller label={label}>
         <pre class={mode === 'Hex' ? 'hex' : undefined}>{contents}</pre>
       </Scroller>
+      {!of.isTruncated && shown < Math.min(length, most) && (
+        <button type="button" onClick={() => setWanted(shown * SHOWN.factor)}>
+          Show more
+        </button>
+      )}
     </div>
   );
 }

@@ -2,7 +2,9 @@
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { call, events, type Session } from '../api.js';
+import { ask } from './dialog.js';
 import { Name } from './layout.js';
+import { LoginFields, logIn } from './login-fields.js';
 
 /** `icon` is a path on a grid of 24. */
 const SECTIONS: { label: string; paths: string[]; icon: string; needs?: 'isAdmin' | 'isMonitor' }[] = [
@@ -37,6 +39,10 @@ function ThemeButton(): VNode {
       Theme: {theme}
     </button>
   );
+}
+
+function askToLogIn(): void {
+  ask({ title: 'Log in', body: <LoginFields />, action: { verb: 'Log in', run: logIn } });
 }
 
 async function logOut(): Promise<void> {
@@ -78,9 +84,9 @@ export function Sidebar({ session, onSkip }: { session: Session; onSkip(): void 
           </p>
         )}
         <ThemeButton />
-        {user !== null && canLogIn && (
-          <button type="button" onClick={logOut}>
-            Log out
+        {canLogIn && (
+          <button type="button" onClick={user === null ? askToLogIn : logOut}>
+            {user === null ? 'Log in' : 'Log out'}
           </button>
         )}
       </div>

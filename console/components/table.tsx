@@ -1,5 +1,6 @@
 /** Tables, and lists that the node searches, sorts and pages. */
-import type { ComponentChildren, VNode } from 'preact';
+import { type ComponentChildren, createContext, type VNode } from 'preact';
+import { useContext } from 'preact/hooks';
 import type { ListRequest, Page } from '../api.js';
 import { count, visible } from '../format.js';
 import { numberParam, param, setParams } from '../location.js';
@@ -105,9 +106,24 @@ export function Toggle({ name, label }: { name: string; label: string }): VNode 
   );
 }
 
+/** `Session.isRestricted`. */
+export const IsRestricted = createContext(false);
+
+/** It stands whether or not anything is hidden, since the caller may not learn that. */
+export function RightsNote({ what }: { what: string }): VNode | null {
+  if (!useContext(IsRestricted)) return null;
+  return <p class="notice neutral">ACLs are enforced: you see only the {what} that you have a right on.</p>;
+}
+
+interface ListProps<Row> extends Omit<TableProps<Row>, 'rows'>, Parent {
+  from: Polled<Page<Row>>;
+  /** Whoever may see the list sees all of it. */
+  isWhole?: boolean;
+}
+
 /** `children` are further filters. */
-export function List<Row>(props: Omit<TableProps<Row>, 'rows'> & Parent & { from: Polled<Page<Row>> }): VNode {
-  const { from, label, children } = props;
+export function List<Row>(props: ListProps<Row>): VNode {
+  const { from, label, isWhole, children } = props;
   const search = param('search');
   const page = numberParam('page') ?? 1;
   const total = from.data?.total ?? 0;
@@ -128,6 +144,7 @@ export function List<Row>(props: Omit<TableProps<Row>, 'rows'> & Parent & { from
         {children}
         {from.data && <span class="muted end">{count(total)} in all</span>}
       </div>
+      {!isWhole && <RightsNote what={what} />}
       <Loaded from={from} what={what}>
         {({ items }) => <Table {...props} rows={items} empty={empty || unknown || props.empty} />}
       </Loaded>

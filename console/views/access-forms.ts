@@ -5,6 +5,7 @@ import {
   call,
   events,
   manage,
+  newName,
   type PermissionRow,
   type PolicyRow,
   type QuotaRow,
@@ -13,6 +14,10 @@ import {
   type UserRow,
 } from '../api.js';
 import { askFor, askToRemove, type Input } from '../components/form.js';
+import { dropsMessages, messagesUnder, saveIfConfirmed } from './deleting-changes.js';
+
+export const UNDO_ENFORCEMENT =
+  'Removing the rule does not undo that: remove all rules with “varve acl remove”, and then run “varve acl disable”.';
 
 const RIGHTS = ['produce', 'consume', 'admin', 'all'];
 const RESOURCES = ['topic', 'group', 'transactionalId', 'queue', 'exchange', 'cluster', 'all'];
@@ -69,7 +74,8 @@ export function editUser({ users }: Access, session: Session, user?: UserRow): v
     ],
     initial: user,
     verb: user ? 'Save' : 'Create',
-    async run({ name = user?.name ?? '', password, tags = '', rocketmq }) {
+    async run({ name: typed, password, tags = '', rocketmq }) {
+      const name = user?.name ?? newName(typed);
       refuseExisting(!user && users.some((each) => each.name === name), `user ${name}`);
       if (password === undefined && rocketmq !== user?.rocketmq)
         throw new Error('type the password to change how it is stored');
@@ -82,9 +88,13 @@ export function editUser({ users }: Access, session: Session, user?: UserRow): v
   });
 }
 
-export function removeUser({ name }: UserRow): void {
+export function removeUser({ name }: UserRow, session: Session): void {
   const about = 'The user can no longer log in, and loses its permissions. ACL rules that name it stay.';
-  askToRemove(`user ${name}`, about, () => manage('DELETE', ['users', name]), name);
+  const remove = async (): Promise<unknown> => {
+    if (name === session.user) throw new Error('you are logged in as this user: remove it with "varve user remove"');
+    return manage('DELETE', ['users', name]);
+  };
+  askToRemove(`user ${name}`, about, remove, name);
 }
 
 export function resourceOf({ on, name, isPrefix }: Rule): string {
@@ -97,7 +107,7 @@ export function addRule({ isEnforced }: Access): void {
     title: 'New rule',
     about:
       !isEnforced &&
-      'Unless the nodes have --enforce-acls off, the first rule locks out every client that no rule names. You keep “admin” on the cluster.',
+      `Unless the nodes have --enforce-acls off, the first rule locks out every client that no rule names: running producers and consumers are refused at once. You keep “admin” on the cluster, but see no topic or queue until a rule gives you one. ${UNDO_ENFORCEMENT}`,
     inputs: [
       { name: 'who', label: 'Who', placeholder: 'User:alice, Group:ops, CN:orders or *', required: true },
       { name: 'effect', label: 'Effect', choices: ['allow', ['deny', 'deny, whatever else allows it']] },
@@ -120,6 +130,7 @@ export function addRule({ isEnforced }: Access): void {
         ...(effect === 'deny' && { isDeny: true }),
       };
       await call('POST /v1/rule/add', { rule });
+      events.dispatchEvent(new Event('session'));
       return `Added a rule for ${rest.who}.`;
     },
   });
@@ -192,7 +203,8 @@ export function editPolicy({ vhosts, policies }: Access, policy?: PolicyRow): vo
     ],
     initial: { ...policy, ...policy?.definition },
     verb: 'Save',
-    async run({ name = policy?.name ?? '', vhost = policy?.vhost ?? '/', pattern = '', applyTo, priority }, changes) {
+    async run({ name: typed, vhost = policy?.vhost ?? '/', pattern = '', applyTo = '', priority = 0 }, changes) {
+      const name = policy?.name ?? newName(typed);
       refuseExisting(!policy && policies.some((each) => each.name === name && each.vhost === vhost), `policy ${name}`);
       const definition = { ...policy?.definition };
       for (const { name: key } of POLICY_KEYS) {
@@ -201,8 +213,13 @@ export function editPolicy({ vhosts, policies }: Access, policy?: PolicyRow): vo
         if (value === null && definition[key] !== '') delete definition[key];
         else if (value !== null && value !== undefined) definition[key] = value;
       }
-      await manage('PUT', ['policies', vhost, name], { pattern, 'apply-to': applyTo, priority, definition });
-      return `Saved policy ${name}.`;
+      const save = async (): Promise<string> => {
+        await manage('PUT', ['policies', vhost, name], { pattern, 'apply-to': applyTo, priority, definition });
+        return `Saved policy ${name}.`;
+      };
+      const wanted = { vhost, name, pattern, applyTo, priority, definition };
+      if (!dropsMessages(wanted, policy)) return save();
+      return saveIfConfirmed({ name, noun: 'message', most: await messagesUnder(wanted), save });
     },
   });
 }

@@ -78,7 +78,7 @@ function Users({ access, session }: SectionProps): VNode {
       empty="There are no users in the cluster or in the node’s users file."
       add={['New user', () => forms.editUser(access, session)]}
       edit={(user) => forms.editUser(access, session, user)}
-      remove={forms.removeUser}
+      remove={(user) => forms.removeUser(user, session)}
     />
   );
 }
@@ -105,7 +105,7 @@ function Rights({ access }: SectionProps): VNode {
       >
         <p class="muted">
           {access.isEnforced
-            ? 'Clients may do only what a rule or a permission allows.'
+            ? `Clients may do only what a rule or a permission allows. Unless the nodes’ settings enforce ACLs, the first stored rule has caused that. ${forms.UNDO_ENFORCEMENT}`
             : 'Only stored users are bound by rules.'}
         </p>
       </Entries>

@@ -39,6 +39,7 @@ function ConnectionList(): VNode {
   const polled = usePoll('GET /v1/connections', listRequest<ConnectionSort>());
   return (
     <List
+      isWhole
       label="Connections"
       from={polled}
       idOf={({ id }) => id}

@@ -231,7 +231,14 @@ export function Cluster({ session }: { session: Session }): VNode {
       </Loaded>
       {overview.data && <Moves {...overview.data.moves} />}
       <Elections page={partitions.data} />
-      <List label="Partitions" from={partitions} columns={COLUMNS} idOf={labelOf} empty="There are no such partitions.">
+      <List
+        isWhole
+        label="Partitions"
+        from={partitions}
+        columns={COLUMNS}
+        idOf={labelOf}
+        empty="There are no such partitions."
+      >
         <Toggle name="unhealthy" label="Only unhealthy" />
         {node !== undefined && (
           <span>

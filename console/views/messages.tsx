@@ -1,6 +1,6 @@
 /** The messages of a queue in one state. Browsing does not consume them. */
 import type { VNode } from 'preact';
-import { useEffect, useState } from 'preact/hooks';
+import { useEffect, useMemo, useState } from 'preact/hooks';
 import { call, type MessageState, type QueueDetails, type QueueMessage } from '../api.js';
 import { ask } from '../components/dialog.js';
 import { fieldsOf } from '../components/fields.js';
@@ -8,13 +8,14 @@ import { Badge, Card, Facts, Failure, Name } from '../components/layout.js';
 import { PayloadView, Preview } from '../components/payload.js';
 import { ScanStatus, SearchFields, searchRequest } from '../components/scan-controls.js';
 import { type Column, Table } from '../components/table.js';
-import { bytes, duration, since, time, UNKNOWN } from '../format.js';
+import { bytes, duration, since, time, UNKNOWN, visibleLines } from '../format.js';
 import { queueUrl, setParams } from '../location.js';
 import { useEventCount } from '../polling.js';
 import { useScan } from '../scan.js';
 import { Holder } from './clients.js';
 import { editAndResend, redrive } from './redrive.js';
 
+const ERROR_SHOWN = 60;
 const EMPTY = {
   ready: 'No message is waiting.',
   delayed: 'No message is delayed.',
@@ -41,6 +42,12 @@ function MessageDetails({ queue, listed }: { queue: string; listed: QueueMessage
             Edit and resend
           </button>
         </div>
+      )}
+      {deadLetter?.detail && (
+        <>
+          <h3>Error</h3>
+          <pre>{visibleLines(deadLetter.detail)}</pre>
+        </>
       )}
       <PayloadView label="Body" of={body} />
       <h3>Properties</h3>
@@ -83,6 +90,11 @@ const ORIGIN_COLUMNS: Column<QueueMessage>[] = [
       ),
   },
   {
+    label: 'Error',
+    class: 'minor',
+    cell: ({ deadLetter }) => deadLetter?.detail && <Name of={deadLetter.detail.slice(0, ERROR_SHOWN)} />,
+  },
+  {
     label: 'Origin',
     class: 'minor',
     cell: ({ deadLetter }) => (deadLetter ? <Name of={deadLetter.queue} url={queueUrl(deadLetter.queue)} /> : UNKNOWN),
@@ -117,11 +129,13 @@ export function Messages({
       };
     },
   });
-  // Rows stay put while somebody reads them, but an empty list need not wait to be refreshed.
+  const listedAt = useMemo(() => at, [key]);
+  // Rows stay put while somebody reads them, but the list is read again once the queue has run empty, or has ceased to be so.
   const total = counts?.[state === 'held' ? 'unacknowledged' : state];
   useEffect(() => {
-    if (total && scan.status === 'done' && scan.items.length === 0 && request.search === undefined)
-      setRefreshes(refreshes + 1);
+    const hasEmptied = total === 0 && scan.items.length > 0;
+    const hasFilled = Boolean(total) && scan.items.length === 0 && request.search === undefined;
+    if (scan.status !== 'running' && (hasEmptied || (hasFilled && scan.status === 'done'))) setRefreshes(refreshes + 1);
   }, [at]);
   const [selection, setSelection] = useState({ key, refs: [] as string[] });
   const selected = selection.key === key ? selection.refs : [];
@@ -180,6 +194,7 @@ export function Messages({
         <button type="button" onClick={() => setRefreshes(refreshes + 1)}>
           Refresh
         </button>
+        <span class="muted end">As of {time(listedAt)}</span>
       </form>
       {canRedrive && (
         <div class="toolbar">

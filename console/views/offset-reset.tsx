@@ -6,13 +6,13 @@ import { ask } from '../components/dialog.js';
 import { Choice, Field, type Fields, fieldsOf, numberOf } from '../components/fields.js';
 import { Empty, Loaded, Name } from '../components/layout.js';
 import { type Column, Table } from '../components/table.js';
-import { count, plural, UNKNOWN } from '../format.js';
+import { count, plural, UNKNOWN, upTo } from '../format.js';
 import { usePoll } from '../polling.js';
 
 function effect({ previous, offset }: OffsetChange): string {
   if (previous === null) return UNKNOWN;
   if (previous === offset) return 'no change';
-  return offset < previous ? `replays ${count(previous - offset)}` : `skips ${count(offset - previous)}`;
+  return offset < previous ? `replays ${upTo(previous - offset)}` : `skips ${upTo(offset - previous)}`;
 }
 
 const COLUMNS: Column<OffsetChange>[] = [
@@ -59,8 +59,13 @@ function ResetForm({ group }: { group: GroupDetails }): VNode {
   const read = ({ target }: Event): void => setFields(fieldsOf((target as HTMLInputElement).form));
   return (
     <>
-      {Boolean(group.members) && (
-        <p class="notice warning">Stop the group's consumers first: a group with members cannot be reset.</p>
+      {group.members !== 0 && (
+        <p class="notice warning">
+          Stop the group's consumers first:{' '}
+          {group.members === null
+            ? 'Varve cannot tell whether one runs, and it would fail at its next commit.'
+            : 'a group with members cannot be reset.'}
+        </p>
       )}
       <div class="row" onInput={read}>
         <Choice

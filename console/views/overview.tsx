@@ -102,6 +102,14 @@ function Health({ health, advice, nodes, counts }: Overview): VNode {
   );
 }
 
+function UnknownHealth(): VNode {
+  return (
+    <section class="health neutral">
+      <h2>Health is unknown</h2>
+    </section>
+  );
+}
+
 export function Moves({ total, items }: Overview['moves']): VNode | null {
   if (total === 0) return null;
   return (
@@ -167,16 +175,17 @@ function Backlogs({ laggingGroups, deepestQueues, unknown, at }: Overview): VNod
 }
 
 export function OverviewView(): VNode {
+  const polled = usePoll('GET /v1/overview', {});
   return (
     <View title="Overview">
-      <Loaded from={usePoll('GET /v1/overview', {})} what="the overview">
+      <Loaded from={polled} what="the overview">
         {(overview) => {
           const { at, counts, rates, nodes, unknown } = overview;
           const known = (list: 'groups' | 'queues'): string =>
             unknown.includes(list) && counts[list] === 0 ? UNKNOWN : count(counts[list]);
           return (
             <>
-              <Health {...overview} />
+              {polled.error ? <UnknownHealth /> : <Health {...overview} />}
               <Stats
                 items={[
                   ['Topics', count(counts.topics), '/topics'],

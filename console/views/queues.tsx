@@ -1,6 +1,6 @@
 /** The lists of queues and of dead-letter queues. */
 import type { VNode } from 'preact';
-import { call, type QueueCounts, type QueueRow, type QueueSort, type Session } from '../api.js';
+import { call, newName, type QueueCounts, type QueueRow, type QueueSort, type Session } from '../api.js';
 import { ask } from '../components/dialog.js';
 import { Field, numberOf } from '../components/fields.js';
 import { Badge, Name, View } from '../components/layout.js';
@@ -78,7 +78,8 @@ function create(): void {
     ),
     action: {
       verb: 'Create',
-      async run({ queue = '', ttl, maxLength, maxDeliveries, deadLetterQueue }) {
+      async run({ queue: typed, ttl, maxLength, maxDeliveries, deadLetterQueue }) {
+        const queue = newName(typed);
         const limits = {
           ttlMs: numberOf(ttl, 1000),
           maxLength: numberOf(maxLength),

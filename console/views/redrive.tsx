@@ -34,6 +34,7 @@ export function redrive(queue: string, refs?: string[]): void {
       verb: 'Redrive',
       confirm: refs ? undefined : queue,
       async run({ to }, signal, report) {
+        if (to === queue) throw new Error('the messages are in this queue already: name another, or none');
         let [moved, skipped, reason] = [0, 0, ''];
         const summary = (): string => `Moved ${plural(moved, 'message')}.`;
         for await (const step of steps(queue, to, refs)) {

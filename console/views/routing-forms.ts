@@ -1,5 +1,5 @@
 /** Creates and removes exchanges and bindings, through RabbitMQ's API. */
-import { type BindingRow, type ExchangeRow, manage } from '../api.js';
+import { type BindingRow, type ExchangeRow, manage, newName } from '../api.js';
 import { askFor, askToRemove, type Input } from '../components/form.js';
 
 const TYPES = ['direct', 'fanout', 'topic', 'headers', 'x-consistent-hash', 'x-modulus-hash', 'x-delayed-message'];
@@ -18,7 +18,8 @@ export function createExchange(vhost: string): void {
     ],
     initial: { durable: true },
     verb: 'Create',
-    async run({ name = '', ...exchange }) {
+    async run({ name: typed, ...exchange }) {
+      const name = newName(typed);
       const { status } = await manage('PUT', ['exchanges', vhost, name], exchange);
       return status === 201 ? `Created exchange ${name}.` : `Exchange ${name} already exists, with these settings.`;
     },

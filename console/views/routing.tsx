@@ -5,7 +5,7 @@ import { call, type ExchangeRow, type HeaderValue, type RouteResult } from '../a
 import { Choice, Field, fieldsOf, headersOf } from '../components/fields.js';
 import { Button } from '../components/form.js';
 import { Badge, Card, Empty, Failure, Loaded, Name, View } from '../components/layout.js';
-import { Table } from '../components/table.js';
+import { RightsNote, Table } from '../components/table.js';
 import { count, plural } from '../format.js';
 import { here, navigate, param, queueUrl, setParams, withQuery } from '../location.js';
 import { type Polled, usePoll } from '../polling.js';
@@ -204,6 +204,7 @@ export function Routing(): VNode {
   );
   return (
     <View title="Routing" about="How AMQP exchanges lead to queues." actions={chooser}>
+      <RightsNote what="exchanges and queues" />
       <VirtualHost key={vhost} vhost={vhost} />
     </View>
   );

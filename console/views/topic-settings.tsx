@@ -7,6 +7,7 @@ import { type Column, Table } from '../components/table.js';
 import { plural, visible } from '../format.js';
 import { usePoll } from '../polling.js';
 import { quantityOf } from '../settings.js';
+import { deletesRecords, saveIfConfirmed } from './deleting-changes.js';
 
 // biome-ignore format: a table
 const ROWS: [name: string, label: string, kafkaName?: string, more?: Partial<Input>][] = [
@@ -69,16 +70,23 @@ function SettingsTable({ inputs, values, empty }: { inputs: Input[]; values: Set
   return <Table label="Settings" rows={rows} columns={columns} idOf={({ name }) => name} empty={empty} />;
 }
 
-function edit({ name: topic, settings }: TopicDetails): void {
+function edit(name: string, settings: Settings): void {
   askFor({
-    title: `Settings of ${topic}`,
-    about: 'Write “7 days”, “500 MiB” or “no limit”. Lower retention, and compaction, delete records for good.',
+    title: `Settings of ${name}`,
+    about: 'Write “7 days”, “500 MiB” or “no limit”.',
     inputs: OF_TOPIC.map((input) => (input.choices ? input : { placeholder: "Varve's default", ...input })),
     initial: settings,
     verb: 'Save',
     async run(_, changes) {
-      await call('POST /v1/topic/alter', { topic, settings: changes });
-      return `Changed ${plural(Object.keys(changes).length, 'setting')}.`;
+      const save = async (): Promise<string> => {
+        await call('POST /v1/topic/alter', { topic: name, settings: changes });
+        return `Changed ${plural(Object.keys(changes).length, 'setting')}.`;
+      };
+      // The topic may have grown, or been altered, while the form was open.
+      const topic = await call('GET /v1/topic', { topic: name });
+      return deletesRecords(topic, changes)
+        ? saveIfConfirmed({ name, noun: 'record', most: topic.records, save })
+        : save();
     },
   });
 }
@@ -99,7 +107,10 @@ export function addPartitions({ name: topic, partitions: before }: TopicDetails)
 export function TopicSettings({ topic }: { topic: TopicDetails }): VNode {
   const mayEdit = topic.rights.admin && !topic.isInternal;
   return (
-    <Card title="Settings" aside={mayEdit && <Button label="Edit settings" run={() => edit(topic)} />}>
+    <Card
+      title="Settings"
+      aside={mayEdit && <Button label="Edit settings" run={() => edit(topic.name, topic.settings)} />}
+    >
       <SettingsTable inputs={[...OF_TOPIC, ...READ_ONLY]} values={topic.settings} empty="None." />
     </Card>
   );

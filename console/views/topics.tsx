@@ -6,15 +6,16 @@ import { BodyFields, bodyOf, Field, HeadersField, headersOf, numberOf } from '..
 import { Button } from '../components/form.js';
 import { Badge, Card, Empty, Loaded, Name, Stats, Tabs, View } from '../components/layout.js';
 import { type Column, List, listRequest, Table, Toggle } from '../components/table.js';
-import { bytes, count, plural, rate } from '../format.js';
+import { bytes, count, plural, rate, upTo } from '../format.js';
 import { navigate, param, topicUrl } from '../location.js';
 import { usePoll } from '../polling.js';
 import { GroupList } from './groups.js';
 import { Records } from './records.js';
 import { addPartitions, TopicSettings } from './topic-settings.js';
 
-function TopicState({ offline, underReplicated }: TopicRow): VNode {
+function TopicState({ offline, underReplicated, records }: TopicRow): VNode {
   if (offline > 0) return <Badge tone="critical">{offline} offline</Badge>;
+  if (records === null) return <Badge>unknown</Badge>;
   if (underReplicated > 0) return <Badge tone="warning">{underReplicated} under-replicated</Badge>;
   return <Badge tone="ok">in sync</Badge>;
 }
@@ -24,7 +25,7 @@ const COLUMNS: Column<TopicRow>[] = [
   { label: 'State', cell: TopicState },
   { label: 'Partitions', sort: 'partitions', class: 'number minor', cell: (row) => count(row.partitions) },
   { label: 'Replicas', class: 'number minor', cell: (row) => row.replicas },
-  { label: 'Records', sort: 'records', class: 'number', cell: (row) => count(row.records) },
+  { label: 'Records', sort: 'records', class: 'number', cell: (row) => upTo(row.records) },
   { label: 'Size', sort: 'sizeBytes', class: 'number minor', cell: (row) => bytes(row.sizeBytes) },
   { label: 'Rate', sort: 'rate', class: 'number minor', cell: (row) => rate(row.rate) },
 ];
@@ -90,9 +91,10 @@ function publish(topic: string): void {
 }
 
 function remove({ name, records }: TopicDetails): void {
+  const amount = records === null ? 'all its records' : `up to ${plural(records, 'record')}`;
   ask({
     title: 'Delete this topic?',
-    body: <p>This deletes the topic and about {plural(records, 'record')} on every node. It cannot be undone.</p>,
+    body: <p>This deletes the topic and {amount} on every node. It cannot be undone.</p>,
     action: {
       verb: 'Delete',
       confirm: name,
@@ -160,7 +162,7 @@ export function Topic({ name }: { name: string }): VNode {
           <>
             <Stats
               items={[
-                ['Records', count(topic.records)],
+                ['Records', upTo(topic.records)],
                 ['Rate', rate(topic.rate)],
                 ['Size', bytes(topic.sizeBytes)],
                 ['Partitions', count(topic.partitions)],

@@ -1,4 +1,4 @@
-// Drives the web console in Chromium against a three-node cluster. Exits with 3 if there is no Chromium on PATH.
+// Drives the web console in Chromium against three-node clusters. Exits with 3 if there is no Chromium on PATH.
 //
 //   node test/console/run.mjs [--only PATTERN] [--screenshots FOLDER]
 import assert from 'node:assert/strict';
@@ -8,6 +8,7 @@ import { parseArgs } from 'node:util';
 import axe from 'axe-core';
 import { chromium } from 'playwright-core';
 import { Cleanup } from '../../dist/harness/cleanup.js';
+import { MISHAPS, startOpenCluster } from './mishaps.mjs';
 import { SCENARIOS } from './scenarios.mjs';
 import { PATIENCE_MS, startWorkload } from './workload.mjs';
 
@@ -51,14 +52,9 @@ async function audit(page, name) {
   assert.equal(await page.locator('img[src=x], body script').count(), 0, 'text became HTML');
 }
 
-const cleanup = new Cleanup();
-const browser = await chromium.launch({
-  executablePath,
-  args: ['--disable-gpu', '--disable-quic'],
-  timeout: PATIENCE_MS,
-});
-try {
-  const workload = await startWorkload(cleanup);
+async function play(start, scenarios, cleanup) {
+  if (!Object.keys(scenarios).some((name) => new RegExp(only).test(name))) return;
+  const workload = await start(cleanup);
   const context = await browser.newContext({ baseURL: workload.url, viewport: DESKTOP, timezoneId: 'UTC' });
   context.setDefaultTimeout(PATIENCE_MS);
   const page = await context.newPage();
@@ -66,7 +62,7 @@ try {
   page.on('pageerror', (error) => faults.push(error.stack));
   page.on('dialog', (dialog) => faults.push(`a script opened a dialog: ${dialog.message()}`));
   page.on('console', (line) => /Content.Security.Policy|Trusted/.test(line.text()) && faults.push(line.text()));
-  for (const [name, scenario] of Object.entries(SCENARIOS)) {
+  for (const [name, scenario] of Object.entries(scenarios)) {
     if (!new RegExp(`^login|${only}`).test(name)) continue;
     const started = performance.now();
     await scenario({ ...workload, page, audit: (view) => audit(page, view) }).catch(async (error) => {
@@ -76,6 +72,18 @@ try {
     assert.deepEqual(faults, [], name);
     console.log(`ok ${name} (${Math.round(performance.now() - started)} ms)`);
   }
+  await context.close();
+}
+
+const browser = await chromium.launch({
+  executablePath,
+  args: ['--disable-gpu', '--disable-quic'],
+  timeout: PATIENCE_MS,
+});
+const cleanup = new Cleanup();
+try {
+  await play(startOpenCluster, MISHAPS, cleanup);
+  await play(startWorkload, SCENARIOS, cleanup);
 } catch (error) {
   console.error(error);
   process.exitCode = 1;

@@ -133,9 +133,9 @@ export const SCENARIOS = {
       return partitions.sort((a, b) => a.partition - b.partition).map(({ offset }) => offset);
     };
     await button(page, 'Reset offsets').click();
-    await row(page, 'orders-0', 'replays 150').waitFor();
+    await row(page, 'orders-0', 'replays up to 150').waitFor();
     await field(page, 'to').selectOption('latest');
-    await row(page, 'orders-1', 'skips 80').waitFor();
+    await row(page, 'orders-1', 'skips up to 80').waitFor();
     await audit('reset');
     assert.deepEqual(await committed(), ['150', '120', '190']);
     await answer(page, 'Reset', { confirm: 'billing' });

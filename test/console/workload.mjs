@@ -27,15 +27,15 @@ export async function until(what, condition) {
   }
 }
 
-async function startCluster(cleanup) {
+export async function startCluster(cleanup, settings) {
   const folder = cleanup.folder();
   const ports = await freePorts(12, { consecutive: true });
   const [port, kafka, rabbit, http] = ports.filter((_, i) => i % 3 === 0);
   const config = join(folder, 'varve.yaml');
-  writeFileSync(config, JSON.stringify({ ...CONFIG, port, kafka, amqp: rabbit, http }));
+  writeFileSync(config, JSON.stringify({ ...settings, port, kafka, amqp: rabbit, http }));
   const args = [compiled('src/cli/main.js'), 'dev', '--json', '--config', config];
   await startServer({ name: 'varve', command: process.execPath, args, folder }, cleanup).logged('"ready"');
-  return { kafka, rabbit, http };
+  return { port, kafka, rabbit, http };
 }
 
 async function startKafka(port) {
@@ -124,7 +124,7 @@ async function startAmqp(port) {
 }
 
 export async function startWorkload(cleanup) {
-  const ports = await startCluster(cleanup);
+  const ports = await startCluster(cleanup, CONFIG);
   const [kafka, rabbit] = await Promise.all([startKafka(ports.kafka), startAmqp(ports.rabbit)]);
   return { url: `http://127.0.0.1:${ports.http}`, kafka, rabbit };
 }
