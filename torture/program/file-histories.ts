@@ -46,6 +46,10 @@ class Replay {
       else if (event.entries) this.#rename(event);
       else if (event.data) this.#write(event);
     }
+    // A truncation by path has no close.
+    for (const { call, inodes, atMs } of disk.changes)
+      if (call?.name === 'truncate' && disk.changesOf(inodes[0]!).at(-1)!.atMs === atMs)
+        this.#close(inodes[0]!, Infinity);
     for (const inode of disk.mapped.keys())
       for (const path of this.#pathsOf(inode)) this.#historyOf(path).unversioned = 'mapped';
   }

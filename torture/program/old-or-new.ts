@@ -42,13 +42,19 @@ const FIXES = {
     `before the exit, fsync the new ${path}, and after its last change of name, fsync its folder`,
 };
 
+/** git rewrites these in place, and before each use. */
+const SCRATCH = /(^|\/)(COMMIT_EDITMSG|FETCH_HEAD)$/;
+
 const fileIn = (image: Image, path: string): Inode | undefined =>
   image.get(path)?.kind === 'directory' ? undefined : image.get(path);
 
 const isSame = (a: Inode | undefined, b: Inode | undefined): boolean =>
   a === undefined || b === undefined ? a === b : a.content.equals(b.content);
 
-const sizeOf = ({ size }: FileContent): string => (size === 0 ? 'is empty' : `has ${whole(size)} bytes`);
+function sizeOf(content: FileContent): string {
+  if (content.size === 0) return 'is empty';
+  return `has ${whole(content.size)} bytes${content.bytes().some(Boolean) ? '' : ' of zeros'}`;
+}
 
 export class OldOrNew {
   /** The lasting files that the undisturbed run changed, and that this rule can judge. */
@@ -145,6 +151,7 @@ export class OldOrNew {
   }
 
   #whyUnjudged(path: string, run: Run): string | undefined {
+    if (SCRATCH.test(path)) return 'a scratch file';
     const unversioned = this.#first.histories.get(path)?.unversioned ?? run.histories.get(path)?.unversioned;
     return unversioned ?? (this.#hasRecovery && !this.#start.has(path) ? 'new' : undefined);
   }

@@ -70,6 +70,7 @@ export const BUGS = {
     finding: /^crash-states:loss:rename-keyN:/,
   },
   // The bug: the file is not synced before the rename.
+  // fail-write:loss: it ignores a short write.
   'write-file-atomic': {
     language: 'javascript',
     library: 'write-file-atomic',

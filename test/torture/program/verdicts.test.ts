@@ -37,6 +37,7 @@ test.for<[string, string[], number, RegExp]>([
   ['echo 1 >t; sync t || true; mv t a; sync -f .', ['--durable'], 10, /one fsync fails/],
   ['env --default-signal echo 1 >t; mv t a', NO_CUTS, 13, /SIGXFSZ ends it.*got no error/],
   ['echo 1 >>a; echo 1 >b', [], 13, /a \(appended to\)\s+b \(new\).*give a --check/s],
+  ['perl -e \'truncate "a", 0\'', [], 0, /^passed/m],
   ['echo 1 1<>a', [], 13, /a \(overwritten in place\)/],
   [`echo 1 >>log; ${SAVE}`, [], 0, /only a --check.*\s+log \(appended to\)/],
   ['echo 1 >>log; echo new >a', [], 10, /file:a:torn/],
@@ -91,9 +92,10 @@ test("git's commit passes kills and a full disk", async ({ skip }) => {
   skip(findProgram('git') === undefined, 'needs git');
   const torture = inNewFolder();
   vi.stubEnv('HOME', `${process.cwd()}/..`);
-  execFileSync('sh', ['-c', 'git init -q && git add a']);
-  const { code, stdout } = await torture('git -c user.name=a -c user.email=a@example.com commit -m a', ...NO_CUTS);
-  expect(stdout).toMatch(/judged as old or new:\s+.git\/index\n/);
+  const commit = 'git -c user.name=a -c user.email=a@example.com commit -qam a';
+  execFileSync('sh', ['-ec', `git init -q --template=; git add a; ${commit}; echo new >a`]);
+  const { code, stdout } = await torture(commit, ...NO_CUTS);
+  expect(stdout).toMatch(/judged as old or new:.*\.git\/index\n.*atomicity +passed/s);
   expect(code).toBe(0);
 });
 
