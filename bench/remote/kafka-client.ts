@@ -74,7 +74,12 @@ export class KafkaClient extends KafkaCluster implements RemoteClient {
       // The request whose response was lost may have created it.
       if (!(isRepeat && created?.errorCode === Errors.TOPIC_ALREADY_EXISTS)) checked(`create topic ${name}`, created);
     });
-    await this.#withFreshLeaders(name, `topic ${name} to open`, () => this.#requireOpen(name));
+    await this.#withFreshLeaders(name, `topic ${name} to open`, () => this.#requireOpen(name)).catch(
+      (error: VarveError) => {
+        // The topic exists now, so the caller must not take it for refused, and leave it behind. Its producer reports the missing right.
+        if (error.code !== 'NOT_AUTHORIZED') throw error;
+      },
+    );
   }
 
   /** The metadata names a new partition's leader before that broker has opened the log. Until then, it refuses every request for it. */
