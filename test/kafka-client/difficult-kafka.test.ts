@@ -26,13 +26,20 @@ const SHORT = '--seconds 0.05'.split(' ');
 const BENCH =
   '--rounds 1 --warmup 0 --producers 1 --window 8 --size 200 --batch 1k --acks all --compression none'.split(' ');
 
-/** Runs a command against a new broker with these conditions, and expects it to succeed. @returns its output */
-async function succeeds(conditions: Condition[], ...words: string[]): Promise<string> {
+/** Runs a command against a new broker with these conditions. */
+async function against(conditions: Condition[], ...words: string[]) {
   const { address, config, violations } = await difficultKafka(from.port(), ...conditions);
   const source =
     words[0] === 'bench' ? ['--kafka', address] : ['--from', address, '--broker', `127.0.0.1:${to.node().port}`];
-  const { code, stdout, stderr } = await varve(...words, ...source, '--command-config', config);
-  expect([code, violations], stderr + stdout).toEqual([0, []]);
+  const ended = await varve(...words, ...source, '--command-config', config);
+  expect(violations).toEqual([]);
+  return ended;
+}
+
+/** @returns the command's output */
+async function succeeds(conditions: Condition[], ...words: string[]): Promise<string> {
+  const { code, stdout, stderr } = await against(conditions, ...words);
+  expect(code, stderr + stdout).toBe(0);
   return stdout;
 }
 
@@ -53,11 +60,8 @@ const ALL = [['all conditions', Object.values(PASSING_CONDITIONS)]];
 const EACH = Object.entries(PASSING_CONDITIONS).map(([name, condition]) => [name, [condition]]);
 
 describe.each(sized(ALL, [...ALL, ...EACH]))('with %s', (_, makers) => {
-  const run = (...words: string[]) =>
-    succeeds(
-      makers.map((make) => make()),
-      ...words,
-    );
+  const conditions = () => makers.map((make) => make());
+  const run = (...words: string[]) => succeeds(conditions(), ...words);
 
   async function report(...words: string[]) {
     const file = join(temporaryDirectory(), 'report.json');
@@ -86,9 +90,9 @@ describe.each(sized(ALL, [...ALL, ...EACH]))('with %s', (_, makers) => {
 
   test('tune samples a topic, and a survey measures it', async () => {
     const { name } = await topicWith({}, ...Array.from({ length: 30 }, (_, i) => `k=${i} k=${i} k=${i} k=${i}`));
-    expect(await run('bench', 'tune', '--topic', name, '--rate', '100', '--producers', '1', ...SHORT)).toContain(
-      '120 records',
-    );
+    const tune = ['bench', 'tune', '--topic', name, '--rate', '100', '--producers', '1', ...SHORT];
+    // Its exit code also says whether the replay on local nodes has kept up, which depends on the machine.
+    expect((await against(conditions(), ...tune)).stdout).toContain('from 120 records');
     const { topics } = await report('tune', '--topic', `${name}*`);
     expect(topics[0]).toMatchObject({
       topic: name,
@@ -107,8 +111,7 @@ test("a benchmark's measured send is not repeated, and its failure shows", async
         response.responses[0].partitionResponses[0].errorCode = Errors.NOT_LEADER_OR_FOLLOWER;
     },
   };
-  const { address, config } = await difficultKafka(from.port(), refusing);
-  const { stdout, stderr } = await varve('bench', '--kafka', address, '--command-config', config, ...SHORT, ...BENCH);
+  const { stdout, stderr } = await against([refusing], 'bench', ...SHORT, ...BENCH);
   expect(stdout + stderr).toContain('1 sends failed');
   expect(sends.lastIndexOf(sends[0]!)).toBe(0);
 });
