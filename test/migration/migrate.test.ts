@@ -1,6 +1,6 @@
 // `varve migrate`, with a Varve node as its source. Where only Kafka behaves in some way, the source's responses are changed.
 import { join } from 'node:path';
-import { afterAll, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { afterAll, describe, expect, onTestFinished, test } from 'vitest';
 import { Errors } from '../../src/brokers/kafka/protocol/errors.js';
 import { changeAccess, describeAccess } from '../../src/client/access.js';
 import { openWriter, targetTopic } from '../../src/migration/target.js';
