@@ -156,7 +156,9 @@ test.each([resultText, resultPage, resultMarkdown, resultJunit])(
   (render) => {
     const text = render(cannedResult()).replace(/<(script|style)[\s\S]*?<\/\1>|var\(--\w+\)|classname="[^"]*"/g, '');
     expect(text.replace(/\s+/g, ' ')).toContain('simulated from the store');
-    expect(text).not.toMatch(/\b(strikes?|floors?|yardstick|packed|cells?|promises?|by chance)\b/i);
+    // The settings for kafkajs are code, which names JavaScript's class.
+    const prose = text.replaceAll('new Promise(', '');
+    expect(prose).not.toMatch(/\b(strikes?|floors?|yardstick|packed|cells?|promises?|by chance)\b/i);
   },
 );
 
