@@ -97,7 +97,7 @@ export function isWhole({ topics, unreadable }: BackupManifest): boolean {
 }
 
 /** Says what an incomplete backup lacks; undefined for any other. */
-export function describeGaps({ unreadable }: BackupManifest): string | undefined {
+export function describeGaps({ unreadable }: Pick<BackupManifest, 'unreadable'>): string | undefined {
   if (unreadable === undefined) return undefined;
   const names = unreadable.slice(0, 10).map(({ topic, partition }) => `${topic}-${partition}`);
   const more = unreadable.length > names.length ? ` and ${unreadable.length - names.length} more` : '';

@@ -161,8 +161,6 @@ async function restore(directory: string, flags: RestoreFlags): Promise<void> {
     restoreNode({ directory, ...which, dataDirectory, clusterId, nodeId: id, clearRetention, onProgress }),
   );
   warnIfInconsistent(manifest);
-  const gaps = describeGaps(manifest);
-  if (gaps !== undefined) process.stderr.write(`varve: warning: the backup is incomplete: ${printable(gaps)}\n`);
   const start = `varve node --id ${id} --cluster-id ${clusterId} --data ${shellWord(dataDirectory)} --listen host:port${hasTieredTopics ? ' --object-store URL' : ''}`;
   const lines = [`restored ${summaryOf(manifest)}`, `Start the new cluster with: ${start}`];
   lines.push('That has no TLS and no users file. To restore a cluster with them, see "varve cluster init --from".');
@@ -172,6 +170,9 @@ async function restore(directory: string, flags: RestoreFlags): Promise<void> {
     );
   const text = lines.join('\n');
   print(flags.json === true ? { clusterId, nodeId: id, data: dataDirectory, backup: manifest } : text);
+  const gaps = describeGaps(manifest);
+  if (gaps !== undefined)
+    throw new VarveError('INVALID_BACKUP', `the node can be started, but its backup is incomplete: ${gaps}`);
 }
 
 function warnIfInconsistent({ isConsistent }: BackupManifest): void {

@@ -52,12 +52,17 @@ export function addTopicRestores(backup: Command): void {
 async function fromBackup(directory: string, flags: Flags): Promise<void> {
   const backup = await openBackup(directory, flags.backup);
   const sources = await backedUpTopics(backup);
-  const gaps = describeGaps(backup.manifest);
-  if (gaps !== undefined) warn(`the backup is incomplete: ${gaps}`);
   const lack =
     'the backup has no such topic or table. Internal topics and other state machines need "varve backup restore"';
   const chosen = choose(sources, flags.topic ?? [...sources.keys()], lack);
   const taken = await restore(chosen, flags);
+  const wanted = new Set(chosen.values());
+  const unreadable = backup.manifest.unreadable?.filter(({ topic }) => wanted.has(sources.get(topic)!)) ?? [];
+  if (unreadable.length > 0) {
+    const problem = `the backup is incomplete: ${describeGaps({ unreadable })}`;
+    if (taken.length === 0) throw new VarveError('INVALID_BACKUP', `the rest is restored, but ${problem}`);
+    warn(problem);
+  }
   if (taken.length === 0) return;
   const formerNames = new Map([...sources].map(([name, source]) => [source, name]));
   const renames = taken.map((name) => `${formerNames.get(chosen.get(name)!)}=${name}-restored`);
