@@ -10,7 +10,7 @@ import type { AccessState } from './access-state.js';
 export interface OwnPort {
   readonly listen: { readonly host: string };
   readonly tls: unknown;
-  readonly allowAnonymous: boolean;
+  readonly allowAnonymous?: boolean;
 }
 
 /**

@@ -207,6 +207,7 @@ type Unset =
   | 'enforceAcls'
   | 'virtualTopicAcls'
   | 'manualFounding'
+  | 'allowAnonymous'
   | 'authorize'
   | 'featureLevel'
   | 'healAfterMs'
@@ -226,6 +227,7 @@ export interface ResolvedNodeOptions extends Required<Omit<NodeOptions, 'topics'
   readonly enforceAcls?: 'auto' | 'on' | 'off';
   readonly virtualTopicAcls?: boolean | undefined;
   readonly manualFounding?: boolean;
+  readonly allowAnonymous?: boolean;
   readonly authorize: Authorizer | undefined;
   readonly featureLevel: number | undefined;
   readonly healAfterMs?: number;
