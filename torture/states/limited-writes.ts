@@ -14,13 +14,11 @@ import type { Recording } from './subject.js';
 
 /**
  * strace holds writes by their numbers within each thread, which differ a little between runs, and much if a runtime moves work between
- * threads. So each attempt holds more writes before and after the expected number.
+ * threads. So after a miss, more writes are held before and after the expected number.
  */
-const ATTEMPTS = [
-  { reach: 2, holdMs: 40 },
-  { reach: 6, holdMs: 120 },
-  { reach: 200, holdMs: 30 },
-] as const;
+const REACHES = [2, 6, 200] as const;
+/** On a busy machine the limit can come after the hold has ended. The next attempt then has the next of these. */
+const HOLDS_MS = [40, 160, 640] as const;
 /** After a short write, the write of its rest and the next one are held too. */
 const HELD_AFTER = 2;
 
@@ -70,7 +68,9 @@ export class LimitedWrites {
     const index = counted(this.#first).indexOf(call);
     const what = kind.isShort ? 'stores only a part' : kind.isLasting ? 'fails, and the disk stays full' : 'fails';
     const fault = `fail-write: one write ${what}`;
-    for (const { reach, holdMs } of ATTEMPTS) {
+    for (let misses = 0, lates = 0; misses < REACHES.length && lates < HOLDS_MS.length; ) {
+      const reach = REACHES[misses]!;
+      const holdMs = HOLDS_MS[lates]!;
       if (this.#runsLeft-- < 1) return false;
       const model = this.#missed && counted(this.#missed)[index] ? this.#missed : this.#first;
       const number = numberInThread(model, counted(model)[index]!);
@@ -82,14 +82,15 @@ export class LimitedWrites {
         injection,
         idleMs: this.#idleMs,
       });
-      if (recording.whyIncomplete !== undefined) continue;
       const refused = recording.disks[0]!.refused.map((one) => one.call);
       const hit = counted(recording)[index];
       // A file outside is not followed if the error has kept it from being moved in.
       const isHit = hit !== undefined && (refused.includes(hit) || /EFBIG/.test(hit.resultText) || isShortWrite(hit));
       // A setting that acknowledges before the write needs space for its next attempt, which a limit that is lifted late denies it.
-      if (!isHit || (this.#idleMs > 0 && refused.length > 1)) {
+      if (!isHit || recording.whyIncomplete !== undefined || (this.#idleMs > 0 && refused.length > 1)) {
         this.#missed = recording;
+        if (hit && /DELAYED/.test(hit.resultText)) lates++;
+        else misses++;
         continue;
       }
       this.#run.count(`${kind.isShort ? 'shortened' : 'failed'} writes`, 1);

@@ -121,7 +121,9 @@ for (const [name, setting, expected, ...flags] of RUNS) {
     execFileSync('sh', ['-c', `go mod init store && go get ${BBOLT} && go build bbolt.go`], { cwd });
   const file = join(cwd, `${name}.mjs`);
   const args = [program, 'torture', '--target', file, '--setting', setting, '--seed', '1', ...flags];
-  const { result, cpuSeconds, text } = await timed(() => spawnSync(process.execPath, args, { ...user, encoding: 'utf8' }));
+  const { result, cpuSeconds, text } = await timed(() =>
+    spawnSync(process.execPath, args, { ...user, encoding: 'utf8' }),
+  );
   // A signal is handled only when the event loop turns. Without this, the next store would start, and the disks stay mounted.
   await delay(10);
   const { status, stdout, stderr } = result;
