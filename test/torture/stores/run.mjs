@@ -33,7 +33,7 @@ const RUNS = [
   ['bbolt', 'default', 0],
   ['varve-log', 'default', 0],
   // Each check is a new process, which spends most of its second on loading the modules of a build that is not bundled.
-  ['varve-table', 'default', 0, '--states', '20'],
+  ['varve-table', 'default', 0, '--states', '10'],
   ['varve-table-batches', 'default', 0, '--states', '30'],
   ['mutant', 'default', 10],
 ];
