@@ -96,7 +96,7 @@ test('the production table pairs Varve with Kafka, and shows no latency of a loa
     const all = Object.fromEntries(Object.keys(works).map((name) => [name, pair(rounds(rates), level)]));
     return tableNamed('production').findings([JSON.stringify({ works: all, versions: {} })]).headline;
   };
-  expect(headlineOf([120, 125, 130, 120, 125, 130, 125, 125])).toMatch(/That is 1\.25 \[1\.2\d–1\.2\d\] times/);
+  expect(headlineOf([120, 125, 130, 120, 125, 130, 125, 125])).toContain('That is 1.25 [1.20–1.30] times');
   for (const rates of [
     [120, 125, 130, 120, 125, 130, 125],
     [80, 150, 90, 140, 85, 160, 100, 120],
