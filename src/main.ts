@@ -184,6 +184,7 @@ export {
   type ProducerDescription,
   type ReadLimit,
   type ReadOptions,
+  type RecordReadOptions,
   type ReadResult,
   type ReadViewsResult,
   type RecoveryReport,

@@ -49,6 +49,12 @@ export interface ReadOptions {
   readonly signal?: AbortSignal;
 }
 
+/** Options of `Log.read`. */
+export interface RecordReadOptions extends ReadOptions {
+  /** The most records to return. There are fewer only at the end of the log, or at `maxBytes`. Default: no limit. */
+  readonly maxRecords?: number;
+}
+
 /** Options of `Log.append`. */
 export interface LogAppendOptions {
   /** The codec that compresses the batch. Default 'none'. */
@@ -440,7 +446,7 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
    * Reads decoded copies of the records below the high watermark, with long polling.
    * @throws VarveError INVALID_ARGUMENT, OFFSET_OUT_OF_RANGE, CORRUPT_LOG for a damaged range, DISK_FAILED, CLOSED
    */
-  read(offset: number, options?: ReadOptions): Promise<ReadResult>;
+  read(offset: number, options?: RecordReadOptions): Promise<ReadResult>;
   /**
    * First offset below the high watermark whose record timestamp is ≥ `timestamp`; undefined if there is none.
    * @throws VarveError INVALID_ARGUMENT

@@ -106,7 +106,8 @@ function given(bytes: Uint8Array): Buffer {
   throw invalid('bytes', bytes, 'a Uint8Array of record batches');
 }
 
-function collector(records: Record[]): RecordVisitor {
+/** A visitor that adds the records from offset `from` on to `records`, until that holds `most`. */
+export function collector(records: Record[], from = -Infinity, most = Infinity): RecordVisitor {
   const views = new Views();
   return (
     offset,
@@ -120,6 +121,7 @@ function collector(records: Record[]): RecordVisitor {
     headersStart,
     headersEnd,
   ) => {
+    if (offset < from) return true;
     records.push({
       offset,
       timestamp,
@@ -127,6 +129,7 @@ function collector(records: Record[]): RecordVisitor {
       value: views.of(bytes, valueStart, valueLength),
       headers: headerCount === 0 ? NO_HEADERS : readHeaders(bytes, headerCount, headersStart, headersEnd),
     });
+    return records.length < most;
   };
 }
 

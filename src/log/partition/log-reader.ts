@@ -11,12 +11,13 @@ import { crc32c } from '../../disk/addon.js';
 import type { SegmentFile } from '../../disk/disk.js';
 import type { Environment, Timer } from '../../system/environment.js';
 import { VarveError } from '../../errors/errors.js';
-import { decodeBatchAsync, forEachRecordAsync } from '../../record/decode.js';
+import { collector, forEachRecord, forEachRecordAsync } from '../../record/decode.js';
 import {
   BATCH_HEADER_BYTES,
   baseOffsetAt,
   batchSizeAt,
   CRC_START,
+  codecAt,
   crcAt,
   isControlAt,
   lastOffsetAt,
@@ -27,8 +28,8 @@ import { checkReadable, type Segment } from '../../segment/segment.js';
 import type { SegmentList } from '../../segment/segment-list.js';
 import { AbortedRecords, withMarkers } from '../../record/aborted-records.js';
 import type { BatchLocator } from '../segments/batch-locator.js';
-import type { AbortedRange, ReadLimit, ReadOptions, ReadResult, ReadViewsResult } from '../log.js';
-import { checkOptionNames } from '../../errors/arguments.js';
+import type { AbortedRange, ReadLimit, ReadOptions, ReadResult, ReadViewsResult, RecordReadOptions } from '../log.js';
+import { checkInteger, checkOptionNames } from '../../errors/arguments.js';
 import { shown } from '../../errors/shown.js';
 import type { ReadCheck } from './read-check.js';
 
@@ -36,6 +37,8 @@ const NO_OPTIONS: ReadOptions = Object.freeze({});
 const DEFAULT_MAX_BYTES = 1024 * 1024;
 /** Limit on the decompressed bytes of one `read`. A single batch can be this large. */
 const MAX_DECODED_BYTES = 64 * 1024 * 1024;
+/** A read of a few records first takes this many bytes for each after the first, and then `growth` times as many until they suffice. */
+const FEW_RECORDS = { bytes: 256, growth: 4 };
 /** Bytes prefetched at a time when scanning a segment. */
 const WARM_BYTES = 1024 * 1024;
 
@@ -114,35 +117,62 @@ export class LogReader {
     return this.#locator.warm(offset, maxBytes, this.#limitOf(limit), isUrgent);
   }
 
-  async readViews(offset: number, options?: ReadOptions): Promise<ReadViewsResult> {
+  async readViews(offset: number, options: ReadOptions = NO_OPTIONS): Promise<ReadViewsResult> {
+    this.#checkRead(offset, options, READ_OPTION_NAMES);
     return (await this.#find(offset, options)).result;
   }
 
-  async read(offset: number, options?: ReadOptions): Promise<ReadResult> {
-    const { result, files } = await this.#find(offset, options);
+  async read(offset: number, options: RecordReadOptions = NO_OPTIONS): Promise<ReadResult> {
+    this.#checkRead(offset, options, RECORD_OPTION_NAMES);
+    const { maxRecords, maxBytes: mostBytes = DEFAULT_MAX_BYTES, minBytes = 0, isolation } = options;
+    if (maxRecords === undefined) return this.#decode(await this.#find(offset, options), offset, Infinity);
+    checkInteger('maxRecords', maxRecords, 1);
+    const limit = isolation === 'read_committed' ? 'stable' : 'committed';
+    const firstBytes = Math.max(minBytes, 1 + (maxRecords - 1) * FEW_RECORDS.bytes);
+    for (let step = { ...options, maxBytes: Math.min(firstBytes, mostBytes) }; ; ) {
+      const found = await this.#find(offset, step);
+      const page = await this.#decode(found, offset, maxRecords);
+      if (page.records.length === maxRecords || step.maxBytes === mostBytes || page.nextOffset >= this.#limitOf(limit))
+        return page;
+      const takenBytes = found.result.views.reduce((sum, { length }) => sum + length, 0);
+      const maxBytes = Math.min(FEW_RECORDS.growth * Math.max(step.maxBytes, takenBytes), mostBytes);
+      step = { ...step, maxBytes, maxWaitMs: 0 };
+    }
+  }
+
+  /** Builds the records from `offset` on. They are views of one copy of the page, and each batch that is looked at is checked. */
+  async #decode({ result, files }: FoundViews, offset: number, maxRecords: number): Promise<ReadResult> {
     const { views, nextOffset, highWatermark, abortedTransactions } = result;
+    const page = Buffer.concat(views);
+    for (const file of files) checkReadable(file);
     const aborted = abortedTransactions === undefined ? undefined : new AbortedRecords(abortedTransactions);
     const records: Record[] = [];
+    const collect = collector(records, offset, maxRecords);
     let expected = -1;
-    let decodedBytes = 0;
-    for (const view of views) {
-      for (let position = 0; position < view.length; ) {
-        const fault = headerFault(view, position, view.length, expected);
-        if (fault !== undefined) throw this.#corrupt(expected < 0 ? offset : expected, fault, files);
-        const end = position + batchSizeAt(view, position);
-        // Also check the CRC of batches that may be skipped, since a corrupted header could cause the skip.
-        const isJudged = aborted !== undefined || isControlAt(view, position);
-        if (isJudged) this.#checkCrc(view, position, end, files);
-        if (!aborted?.skips(view, position) && !isControlAt(view, position)) {
-          for (const record of await this.#decode(view, position, end, files, !isJudged)) {
-            decodedBytes += (record.key?.length ?? 0) + (record.value?.length ?? 0);
-            if (record.offset >= offset) records.push(record);
+    let decompressedBytes = 0;
+    for (let position = 0; position < page.length; ) {
+      const fault = headerFault(page, position, page.length, expected);
+      if (fault !== undefined) throw this.#corrupt(expected < 0 ? offset : expected, fault, files);
+      const end = position + batchSizeAt(page, position);
+      // Also check the CRC of batches that may be skipped, since a corrupted header could cause the skip.
+      this.#checkCrc(page, position, end, files);
+      if (!aborted?.skips(page, position) && !isControlAt(page, position)) {
+        const earlier = records.length;
+        try {
+          if (codecAt(page, position) === 0) forEachRecord(page, position, end, collect);
+          else {
+            await forEachRecordAsync(page, position, end, collect);
+            for (const { key, value } of records.slice(earlier))
+              decompressedBytes += (key?.length ?? 0) + (value?.length ?? 0);
           }
+        } catch (error) {
+          throw this.#explained(error, baseOffsetAt(page, position), files);
         }
-        expected = lastOffsetAt(view, position) + 1;
-        position = end;
-        if (decodedBytes >= MAX_DECODED_BYTES) return { records, nextOffset: expected, highWatermark };
       }
+      if (records.length === maxRecords) return { records, nextOffset: records.at(-1)!.offset + 1, highWatermark };
+      expected = lastOffsetAt(page, position) + 1;
+      position = end;
+      if (decompressedBytes >= MAX_DECODED_BYTES) return { records, nextOffset: expected, highWatermark };
     }
     return { records, nextOffset, highWatermark };
   }
@@ -194,7 +224,11 @@ export class LogReader {
             if (time >= timestamp && offset >= log.start) found = { offset, timestamp: time };
             return found === undefined;
           };
-          await this.#checked(batch, 0, [file], forEachRecordAsync(batch, 0, batch.length, visit, { checkCrc: true }));
+          await forEachRecordAsync(batch, 0, batch.length, visit, { checkCrc: true }).catch((error: unknown) => {
+            throw this.#explained(error, baseOffsetAt(batch, 0), [file]);
+          });
+          // A page may have become unreadable after the CRC check.
+          checkReadable(file);
           if (found !== undefined) return found.offset < log.highWatermark ? found : undefined;
         }
         expected = lastOffsetAt(batch, 0) + 1;
@@ -277,11 +311,15 @@ export class LogReader {
     return { result, files: result.views.length > 0 ? this.#locator.files() : [] };
   }
 
-  async #find(offset: number, options: ReadOptions | undefined): Promise<FoundViews> {
+  #checkRead(offset: number, options: ReadOptions, names: readonly string[]): void {
     checkOffset(offset, this.#log.name);
-    if (options === undefined) return this.#poll(offset, NO_OPTIONS, 'committed');
+    if (options === NO_OPTIONS) return;
+    checkOptionNames(options, names);
     checkReadOptions(options);
     checkSignal(options.signal);
+  }
+
+  async #find(offset: number, options: ReadOptions): Promise<FoundViews> {
     if (options.isolation !== 'read_committed') return this.#poll(offset, options, 'committed');
     const { result, files } = await this.#poll(offset, options, 'stable');
     const [first] = result.views;
@@ -317,28 +355,11 @@ export class LogReader {
     return abortable(found, options.signal, () => this.#remove(waiter));
   }
 
-  /** Returns copies of the records. `files` are the files behind `bytes`. */
-  #decode(
-    bytes: Buffer,
-    position: number,
-    end: number,
-    files: readonly SegmentFile[],
-    checkCrc: boolean,
-  ): Promise<Record[]> {
-    return this.#checked(bytes, position, files, decodeBatchAsync(bytes, position, end, { checkCrc, copy: true }));
-  }
-
-  async #checked<T>(bytes: Buffer, position: number, files: readonly SegmentFile[], decoding: Promise<T>): Promise<T> {
-    try {
-      const records = await decoding;
-      // A page may have become unreadable between the CRC check and the copy.
-      for (const file of files) checkReadable(file);
-      return records;
-    } catch (error) {
-      for (const file of files) checkReadable(file);
-      if (!(error instanceof VarveError) || error.code !== 'CORRUPT_BATCH') throw error;
-      throw this.#corrupt(baseOffsetAt(bytes, position), error.message, files, error);
-    }
+  /** The error to report for one in decoding the batch at `offset`. If a page was unreadable, throws that error instead. */
+  #explained(error: unknown, offset: number, files: readonly SegmentFile[]): unknown {
+    for (const file of files) checkReadable(file);
+    if (!(error instanceof VarveError) || error.code !== 'CORRUPT_BATCH') return error;
+    return this.#corrupt(offset, error.message, files, error);
   }
 
   #checkCrc(bytes: Buffer, position: number, end: number, files: readonly SegmentFile[]): void {
@@ -379,6 +400,7 @@ export class LogReader {
 }
 
 const READ_OPTION_NAMES: readonly (keyof ReadOptions)[] = ['maxBytes', 'minBytes', 'maxWaitMs', 'isolation', 'signal'];
+const RECORD_OPTION_NAMES: readonly (keyof RecordReadOptions)[] = [...READ_OPTION_NAMES, 'maxRecords'];
 
 /** Checks only an offset's type, not its range. @throws VarveError INVALID_ARGUMENT */
 export function checkOffset(offset: unknown, name: string): void {
@@ -391,7 +413,6 @@ export function checkOffset(offset: unknown, name: string): void {
 
 /** @throws VarveError INVALID_ARGUMENT */
 function checkReadOptions(options: ReadOptions): void {
-  checkOptionNames(options, READ_OPTION_NAMES);
   const { maxBytes, minBytes, maxWaitMs, isolation } = options;
   checkCount('maxBytes', maxBytes, 1);
   checkCount('minBytes', minBytes, 0);

@@ -50,6 +50,7 @@ import type {
   LogProducers,
   ReadLimit,
   ReadOptions,
+  RecordReadOptions,
   ReadResult,
   ReadViewsResult,
   RecoveryReport,
@@ -560,7 +561,7 @@ export class PartitionLog implements Log, CommitTarget {
     return this.#reader.readViews(offset, options);
   }
 
-  async read(offset: number, options?: ReadOptions): Promise<ReadResult> {
+  async read(offset: number, options?: RecordReadOptions): Promise<ReadResult> {
     this.checkOpen();
     return this.#reader.read(offset, options);
   }

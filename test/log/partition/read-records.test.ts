@@ -1,0 +1,56 @@
+// `read` with `maxRecords` gives the same records as a whole read, in pages of exactly that many.
+import { expect, test } from 'vitest';
+import { producedBatch } from '../../../torture/images/produced-batch.js';
+import { sharedStore } from '../shared-store.js';
+
+const openLog = sharedStore();
+
+/** Small and large records, in single, long, compressed and transactional batches. */
+async function mixedLog() {
+  const log = await openLog();
+  const records = (count, bytes) =>
+    Array.from({ length: count }, (_, i) => ({ key: `${i}`, value: 'x'.repeat(bytes) }));
+  for (const [sequence, outcome] of [
+    [0, 'abort'],
+    [4, 'commit'],
+  ] as const) {
+    for (const bytes of [1, 30_000, 10]) await log.append(records(1, bytes));
+    await log.append(records(20, 100));
+    await log.append(records(9, 5000), { compression: 'gzip' });
+    const batch = producedBatch({ producerId: 1, epoch: 0, sequence, count: 4, transactional: true });
+    log.appendProduced(batch, 0, batch.length);
+    log.appendMarker(1, 0, outcome, 0);
+  }
+  await log.append(records(2, 1));
+  return log;
+}
+
+test.each(['read_uncommitted', 'read_committed'] as const)('%s, from every offset', async (isolation) => {
+  const log = await mixedLog();
+  const { records: all } = await log.read(0, { isolation });
+  expect(all).toHaveLength(isolation === 'read_committed' ? 70 : 74);
+  for (let offset = 0; offset <= log.end; offset++) {
+    for (const maxRecords of [1, 2, 7, 1000]) {
+      const { records, nextOffset } = await log.read(offset, { maxRecords, isolation });
+      const expected = all.filter((record) => record.offset >= offset).slice(0, maxRecords);
+      expect(records.map((record) => [record.offset, record.value?.length])).toEqual(
+        expected.map((record) => [record.offset, record.value?.length]),
+      );
+      expect(nextOffset).toBe(records.length === maxRecords ? records.at(-1)!.offset + 1 : log.end);
+    }
+  }
+});
+
+test('maxBytes still limits the read, and a long poll returns the first records that arrive', async () => {
+  const log = await mixedLog();
+  expect((await log.read(0, { maxRecords: 50, maxBytes: 20_000 })).records).toHaveLength(1);
+  const waiting = log.read(log.end, { maxRecords: 2, maxWaitMs: Infinity });
+  await log.append([{ value: 'a' }]);
+  expect((await waiting).records.map(({ value }) => String(value))).toEqual(['a']);
+});
+
+test('a limit that is no positive integer is refused, and so is any limit for whole batches', async () => {
+  const log = await openLog();
+  for (const maxRecords of [0, 1.5, '1', null]) await expect(log.read(0, { maxRecords })).rejects.toThrow(/maxRecords/);
+  await expect(log.readViews(0, { maxRecords: 1 })).rejects.toThrow(/no option "maxRecords"/);
+});
