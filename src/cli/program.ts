@@ -29,52 +29,53 @@ Examples:
 Sizes take units in powers of 1024 (16k, 16KB, 1.5MiB), and durations take ms,
 s, m, h, d or w. The manual is in the package: start with docs/README.md.`,
     );
-  const [name = ''] = args;
+  const named = args.find((word) => COMMANDS.has(word));
   for (const [heading, commands] of Object.entries(GROUPS)) {
-    const wanted = Object.entries(commands).filter(([each]) => each === name || !COMMANDS.has(name));
     program.commandsGroup(heading);
-    for (const command of await Promise.all(wanted.map(([, load]) => load()))) {
-      program.addCommand(command.summary(summaryOf(command)));
+    for (const [name, load] of Object.entries(commands)) {
+      // The others only stand in the list, and among the suggestions for a misspelled name.
+      const command = name === named ? await load() : new Command(name);
+      program.addCommand(command.summary(SUMMARIES[name]!));
       guardSubcommands(command);
     }
   }
   return program.commandsGroup('Help:').helpCommand('help [command]', 'show the flags and examples of a command');
 }
 
-/** A command's entry in the list. It names the subcommands, since operators search the list for "drain" or "restore". */
-function summaryOf(command: Command): string {
-  const subject = SUBJECTS[command.name()] ?? command.description();
-  const subcommands = command
-    .createHelp()
-    .visibleCommands(command)
-    .filter((each) => each.name() !== 'help');
-  return subcommands.length === 0 ? subject : `${subject}: ${subcommands.map((each) => each.name()).join(', ')}`;
-}
-
-/** Replaces the descriptions that would repeat the names of the subcommands. */
-const SUBJECTS: Readonly<Record<string, string>> = {
-  topic: 'partitioned logs',
-  group: 'consumer groups',
-  queue: 'queues',
-  bench: 'measure the throughput, latency and data loss of each setting. Also',
+/** Each command's entry in the list. It names the subcommands, since operators search the list for "drain" or "restore". */
+export const SUMMARIES: Readonly<Record<string, string>> = {
+  dev: 'run a cluster on this machine, for development',
+  produce: 'write each line of standard input as a record',
+  consume: 'write the records of a topic to standard output',
+  topic: 'partitioned logs: create, alter, defaults, delete, list, describe',
+  group: 'consumer groups: list, describe, reset, delete',
+  queue: 'queues: list, describe, peek, purge, redrive, create, alter, delete, publish, shards',
+  table: 'key-value tables: get, dump, load, purge, salvage',
+  bench:
+    'measure the throughput, latency and data loss of each setting. Also: run, tune, compare, ab, peers, knee, micro',
   torture:
-    'inject crashes, power cuts and network faults into Varve, or into your own store or broker (--target). Also',
-  cluster: 'the whole cluster',
-  node: 'run one node. Maintenance',
-  partition: 'leaders and replicas',
-  activity: 'what clients are doing',
-  backup: 'backups',
-  migrate: 'move from Kafka',
-  user: 'users and passwords',
-  acl: 'ACL rules',
-  vhost: 'virtual hosts',
-  policy: 'settings of queues by pattern',
-  quota: 'limits on bytes and connections',
+    'inject crashes, power cuts and network faults into Varve, or into your own store or broker (--target). Also: run, sim, images, kill, net, power, disk, tier, kafka, amqp, mqtt, rocketmq, activemq, doctor',
+  check: 'check a recorded history for lost, duplicated or reordered records and other anomalies',
+  cluster: 'the whole cluster: describe, balance, healing, found, accept-clock, replicate, upgrade, recover, init',
+  node: 'run one node. Maintenance: add, remove, drain, replace, can-stop',
+  doctor: 'check this host and a running cluster, and say what to do',
+  status: 'show the status of a running node',
+  partition: 'leaders and replicas: list, describe, move, transfer, recover, delete-records, verify-objects',
+  activity: 'what clients are doing: connections, consumers, members, exchanges, bindings, transactions, rates, close',
+  backup: 'backups: create, verify, restore, restore-topics, recover-topics, list, prune',
+  migrate: 'move from Kafka: plan, copy, verify, switch',
+  inspect: 'show the contents of a data directory, check it for corruption, and preview its recovery',
+  format: 'format an empty data directory for one node',
+  user: 'users and passwords: set, remove, list, disconnect',
+  acl: 'ACL rules: add, remove, list, disable',
+  vhost: 'virtual hosts: add, remove, list, grant, revoke, permissions',
+  policy: 'settings of queues by pattern: set, remove, list',
+  quota: 'limits on bytes and connections: set, remove, list',
 };
 
 /**
- * The commands under their headings in the help. They are loaded lazily, so that `varve status` does not wait for the node,
- * benchmark or simulator code. Listing the commands, or an unknown name, loads them all.
+ * The commands under their headings in the help. Only the one that is named is loaded, so that `varve status` does not wait for the
+ * node, benchmark or simulator code.
  */
 const GROUPS: Readonly<Record<string, Record<string, () => Promise<Command>>>> = {
   'Develop with the library or a broker:': {

@@ -4,6 +4,7 @@ import { mkdir, readdir, writeFile } from 'node:fs/promises';
 import { setFlagsFromString } from 'node:v8';
 import { pino } from 'pino';
 import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { COMMANDS, SUMMARIES } from '../../src/cli/program.js';
 import type { NodeStatus } from '../../src/cluster/status.js';
 import { Node } from '../../src/main.js';
 import { dial } from '../../src/rpc/dial.js';
@@ -202,6 +203,20 @@ test('varve --help groups the commands by use, and names their subcommands', asy
   expect(group('Test crash recovery:')).toMatch(/^ {2}torture /m);
   expect(group('Operate a cluster:')).toMatch(/drain,.*can-stop/s);
   expect(group('Commands:')).toBeUndefined();
+});
+
+test("the list of commands has each one's description or subcommands", async () => {
+  expect(Object.keys(SUMMARIES)).toEqual([...COMMANDS.keys()]);
+  for (const [name, load] of COMMANDS) {
+    const command = await load();
+    const subcommands = command
+      .createHelp()
+      .visibleCommands(command)
+      .map((each) => each.name())
+      .filter((each) => each !== 'help');
+    if (subcommands.length === 0) expect(SUMMARIES[name]).toBe(command.description());
+    else expect(SUMMARIES[name].split(': ').at(-1)).toBe(subcommands.join(', '));
+  }
 });
 
 async function statusOf(port: number): Promise<NodeStatus> {
