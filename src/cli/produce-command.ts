@@ -14,7 +14,7 @@ import { recordBytesMax } from '../client/producer/record-size.js';
 import { checkTopic } from '../client/resolved-options.js';
 import { VarveError } from '../errors/errors.js';
 import { argument } from '../input/argument.js';
-import { type Line, LineError, readLines } from '../input/lines.js';
+import { type Line, LineError, readLineChunks } from '../input/lines.js';
 import { quoted } from '../input/terminal-text.js';
 import { cannotRead } from '../input/text-file.js';
 import { parseAcks, parseChoice } from '../input/values.js';
@@ -114,8 +114,8 @@ async function produce(topic: string, flags: ProduceFlags): Promise<void> {
       ? { maxBytes: JSON_LINE_BYTES_MAX }
       : { maxBytes: MAX_STORED_BATCH_BYTES, mayBeBinary: true };
   try {
-    for await (const line of readLines(addAbortSignal(stop.signal, process.stdin), limits)) {
-      await writer.write(line).catch((error: unknown) => outcome.fail(line.number, error));
+    for await (const lines of readLineChunks(addAbortSignal(stop.signal, process.stdin), limits)) {
+      await writer.write(lines);
       if (outcome.hasFailed) break;
     }
   } catch (error) {
@@ -154,24 +154,35 @@ class LineWriter {
     this.#flags = flags;
   }
 
-  async write(line: Line): Promise<void> {
-    this.lastLine = line.number;
-    const parsed = this.#flags.fromJson === true ? fromJson(line) : this.#fromPlain(line);
-    if (parsed === undefined) return;
-    const isFirst = this.#topic === undefined;
-    this.#topic ??= await this.#lookUpTopic();
-    const record = this.#place(parsed, this.#topic);
-    // Send the first keyless record alone, to find out whether the topic is compacted and rejects such records.
+  /** Stops at the first line that fails. Most lines are queued without waiting. */
+  async write(lines: Iterable<Line>): Promise<void> {
+    const { outcome } = this;
+    for (const line of lines) {
+      this.lastLine = line.number;
+      try {
+        const parsed = this.#flags.fromJson === true ? fromJson(line) : this.#fromPlain(line);
+        if (parsed === undefined) continue;
+        const isFirst = this.#topic === undefined;
+        this.#topic ??= await this.#lookUpTopic();
+        const record = this.#place(parsed, this.#topic);
+        const isAlone = this.#mayBeRejected(record, this.#topic) || isFirst;
+        if (isAlone) await this.#producer.flush();
+        if (outcome.hasFailed) return;
+        while (!this.#producer.enqueue(record, outcome.callbackFor(line.number))) await this.#producer.whenWritable();
+        if (isAlone) await this.#producer.flush();
+      } catch (error) {
+        outcome.fail(line.number, error);
+      }
+      if (outcome.hasFailed) return;
+    }
+  }
+
+  #mayBeRejected(record: ProducerRecord, { maxBatchBytes = Infinity, partitions }: TopicMetadata): boolean {
+    // The first keyless record finds out whether the topic is compacted, and rejects such records.
     const isFirstKeyless = record.key == null && !this.#hasSentKeyless;
     this.#hasSentKeyless ||= isFirstKeyless;
-    const mayBeTooLarge =
-      BATCH_HEADER_BYTES + recordBytesMax(record) > (this.#topic.maxBatchBytes ?? Number.POSITIVE_INFINITY);
-    const isAlone =
-      isFirst || isFirstKeyless || mayBeTooLarge || (record.partition ?? 0) >= this.#topic.partitions.length;
-    if (isAlone) await this.#producer.flush();
-    if (this.outcome.hasFailed) return;
-    while (!this.#producer.enqueue(record, this.outcome.callbackFor(line.number))) await this.#producer.whenWritable();
-    if (isAlone) await this.#producer.flush();
+    const mayBeTooLarge = BATCH_HEADER_BYTES + recordBytesMax(record) > maxBatchBytes;
+    return isFirstKeyless || mayBeTooLarge || (record.partition ?? 0) >= partitions.length;
   }
 
   close(): Promise<void> {
@@ -197,14 +208,17 @@ class LineWriter {
   }
 
   /** Chooses a record's partition. A keyless record stays in the partition that its line names, if that exists, to keep its order. */
-  #place({ partition: source, ...record }: LineRecord, { partitions }: TopicMetadata): ProducerRecord {
+  #place(
+    { partition: source, key, value, headers, timestamp }: LineRecord,
+    { partitions }: TopicMetadata,
+  ): ProducerRecord {
     const { keepPartition = false } = this.#flags;
     if (keepPartition && source === undefined) {
       throw new VarveError('INVALID_ARGUMENT', '--keep-partition needs a "partition" in every record');
     }
-    const isKept = keepPartition || (record.key == null && source !== undefined && source < partitions.length);
+    const isKept = keepPartition || (key == null && source !== undefined && source < partitions.length);
     const partition = this.#flags.partition ?? (isKept ? source : undefined);
-    return { ...record, topic: this.#name, ...(partition !== undefined && { partition }) };
+    return { topic: this.#name, partition, key, value, headers, timestamp } as ProducerRecord;
   }
 
   async #lookUpTopic(): Promise<TopicMetadata> {

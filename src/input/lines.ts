@@ -55,11 +55,17 @@ export function detectEncoding(head: Buffer, mayBeBinary = false): { encoding: E
 
 /** @throws LineError BATCH_TOO_LARGE for a line of more than `maxBytes`, INVALID_ARGUMENT for invalid UTF-16 */
 export async function* readLines(input: AsyncIterable<Uint8Array>, options: LineOptions): AsyncGenerator<Line, void> {
+  for await (const lines of readLineChunks(input, options)) for (const line of lines) yield line;
+}
+
+/** Like `readLines`, without a promise for each line. Take all lines of a chunk before the next chunk. */
+export async function* readLineChunks(
+  input: AsyncIterable<Uint8Array>,
+  options: LineOptions,
+): AsyncGenerator<Iterable<Line>, void> {
   const splitter = new LineSplitter(options);
-  for await (const chunk of input) {
-    for (const line of splitter.push(Buffer.from(chunk.buffer, chunk.byteOffset, chunk.byteLength))) yield line;
-  }
-  yield* splitter.push(EMPTY, true);
+  for await (const chunk of input) yield splitter.push(Buffer.from(chunk.buffer, chunk.byteOffset, chunk.byteLength));
+  yield splitter.push(EMPTY, true);
 }
 
 /** Like `readLines`, for bytes that are in memory. */
