@@ -31,7 +31,8 @@ export function dropsMessages(policy: PolicyRow, earlier: PolicyRow | undefined)
   const [before, after] = [hasSameQueues ? earlier!.definition : {}, policy.definition];
   return (
     POLICY_LIMITS.some((key) => limitOf(after[key]) < limitOf(before[key])) ||
-    (after['max-age'] !== undefined && after['max-age'] !== before['max-age'])
+    (after['max-age'] !== undefined && after['max-age'] !== before['max-age']) ||
+    (before['overflow'] === 'reject-publish' && after['overflow'] !== 'reject-publish')
   );
 }
 

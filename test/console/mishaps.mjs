@@ -66,7 +66,7 @@ export const MISHAPS = {
     assert.equal(await retentionMs(), 86_400_000);
   },
 
-  async 'mishap: a policy that drops messages, and unusable names'({ page, api }) {
+  async 'mishap: a policy that drops messages, and unusable names'({ page, api, varve }) {
     await page.goto('/queues');
     await button(page, 'New queue').click();
     await refused(page, 'Create', { queue: '  ' }, /visible character/);
@@ -82,6 +82,11 @@ export const MISHAPS = {
     await sees(page.getByRole('dialog'), 'can delete up to 2 messages');
     await closeDrawer(page);
     assert.deepEqual((await api('access')).policies, []);
+    await varve('policy', 'set', 'full', '--pattern', '^parc', 'max-length=2', 'overflow=reject-publish');
+    await button(row(page, 'full'), 'Edit').click();
+    await field(page, 'overflow').selectOption('drop-head');
+    await button(page, 'Save').click();
+    await sees(page.getByRole('dialog'), 'can delete up to 2 messages');
 
     await page.goto('/queue?name=parcels');
     await sees(page, /^\s*2 messages/);
