@@ -18,8 +18,8 @@ import {
 } from './plan.js';
 
 const WRITERS = [1, 16, 128];
-/** The pairs of slices behind each comparison, unless `--rounds` sets them. A question has fewer rows than the preset `start`. */
-const PAIRS = { question: 36, preset: 24 };
+/** The pairs of slices behind each comparison, unless `--rounds` sets them. */
+const PAIRS = 20;
 /** Even a single core compresses enough to fill this link. */
 export const SLOW_LINK_MBPS = 50;
 /** Two uncompressed batches keep the slow link full. More would only take long to drain. */
@@ -55,8 +55,8 @@ export function hasMainTable({ mainTableOnly, oneChange, lightLoads }: BenchPlan
   return mainTableOnly === true || (oneChange === true && lightLoads === true);
 }
 
-export function pairsOf({ pairs, mainTableOnly }: BenchPlan): number {
-  return pairs ?? (mainTableOnly ? PAIRS.question : PAIRS.preset);
+export function pairsOf({ pairs = PAIRS }: BenchPlan): number {
+  return pairs;
 }
 
 /** The emulated environment if there is one, since its disk and link are more like those of production. */

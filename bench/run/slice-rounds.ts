@@ -29,7 +29,7 @@ const BLOCK_ROUNDS = 6;
 /** The slices' own warm-up, as a multiple of that of the cluster. They run other code than a load at full speed does. */
 const WARM_UP_FACTOR = 2;
 /** Estimated time of a slice besides its load. */
-const SETTLE_SECONDS = 0.025;
+const SETTLE_SECONDS = 0.06;
 const STEP = 'measuring records/s';
 
 /** @returns undefined if the load cannot be measured */

@@ -116,7 +116,7 @@ test.each([
 test('--rounds sets the pairs of the preset start too, but not in a scenario file', () => {
   expect(planFrom({ preset: 'start', rounds: '50' })).toEqual({ ...planFrom({ preset: 'start' }), pairs: 50 });
   const scenario = parseScenario('preset: start\nrounds: 3', 's.yaml');
-  expect([scenario.rounds, pairsOf(scenario)]).toEqual([3, 24]);
+  expect([scenario.rounds, pairsOf(scenario)]).toEqual([3, 20]);
 });
 
 test.each([undefined, 'kafka'])('no column exceeds --window (%s)', async (remote) => {

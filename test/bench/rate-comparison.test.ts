@@ -41,7 +41,7 @@ test.each([
   const random = randomFrom(1);
   const normal = () => Math.sqrt(-2 * Math.log(1 - random())) * Math.cos(2 * Math.PI * random());
   const draw = (rate) => rate * Math.exp(sigma * normal()) * (stalls && random() < 0.1 ? 0.5 : 1);
-  const slices = (rate) => ({ rates: Array.from({ length: 24 }, () => draw(rate)) });
+  const slices = (rate) => ({ rates: Array.from({ length: 20 }, () => draw(rate)) });
   for (const truth of [1, 0.87, 0.7]) {
     const runs = Array.from({ length: 1000 }, () => compareRates(slices(truth * Math.exp(0.03 * normal())), slices(1)));
     const wrong = runs.filter(({ interval }) => truth < interval.low || truth > interval.high);
