@@ -98,7 +98,7 @@ export interface ShownAnswer {
 }
 
 /** The answers as the reports show them. The linger is a second step, so it follows the codec; the JSON keeps its order. */
-export function shownAnswers(result: Report<BenchResult>): ShownAnswer[] {
+export function shownAnswers(result: Report<BenchResult>, textOf = comparisonText): ShownAnswer[] {
   const costs = safetyCosts(result);
   const hasNoOthers = result.workloadAdvice === undefined && (result.unfinished || result.plan.mainTableOnly);
   return result.answers
@@ -109,7 +109,7 @@ export function shownAnswers(result: Report<BenchResult>): ShownAnswer[] {
       const { choice } = verdicts[0]!;
       if (question !== DURABILITY_QUESTION) return { question, choice, reasons: reasonsOf(verdicts) };
       if (costs === undefined) return { question, choice, reasons: [...reasonsOf(verdicts), kafkaSentence(result)] };
-      const compared = costsOf(result);
+      const compared = costsOf(result, textOf);
       const rows = costs.rows.map(({ settings }) => settings);
       const isOnKafka = rows[0]!.environment === 'kafka';
       const isOfDurability = listedSettings(rows).some(({ name }) => name === 'acks');
@@ -124,11 +124,11 @@ export function shownAnswers(result: Report<BenchResult>): ShownAnswer[] {
 }
 
 /** A preset compares batch sizes and codecs in a table of their own. */
-function costsOf(result: Report): string[] {
+export function costsOf(result: Report, textOf = comparisonText): string[] {
   if (!result.valid) return [INVALID.reason];
   return rowChangesOf(result)
     .filter((change) => result.plan.mainTableOnly || !isOfBatching(change))
-    .map(comparisonText);
+    .map(textOf);
 }
 
 /** A reason that holds in every environment stands once. */

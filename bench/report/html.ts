@@ -11,11 +11,12 @@ import { workloadText } from '../load/workload.js';
 import { remoteOf } from '../plan/plan.js';
 import type { BenchResult } from '../result/result.js';
 import { adviceChart } from './advice-chart.js';
-import { OWN_WORKLOAD, type ShownAnswer, shownAnswers } from './advice.js';
+import { costsOf, OWN_WORKLOAD, type ShownAnswer, shownAnswers } from './advice.js';
 import { decisionTables, speedTables } from './comparison-tables.js';
 import { type Report, reportOf } from './figures.js';
 import { lossTables, type TextTable, VIOLATED } from './loss-tables.js';
 import { overviewTables } from './overview.js';
+import { briefComparisonText } from './row-comparisons.js';
 import { safetyChart } from './safety-chart.js';
 import { safetyCosts } from './safety-cost.js';
 import { curvesFigure, failoverSection, latencySection } from './speed-sections.js';
@@ -26,12 +27,14 @@ export function resultPage(whole: BenchResult): string {
   const result = reportOf(whole);
   const { workloadAdvice: advice, clientSettings = [], answers } = result;
   const [durability, ...batching] = overviewTables(result);
-  const [durabilityAnswer = '', ...workloadAnswers] = shownAnswers(result).map(answerHtml);
+  const [durabilityAnswer = '', ...workloadAnswers] = shownAnswers(result, briefComparisonText).map(answerHtml);
   const costs = safetyCosts(result);
   // Only the table of throughput is narrow enough for half of the page.
   const besideChart = batching.splice(0, costs ? 1 : 0);
   const sections = [
-    ...(costs ? [tableSection(durability)] : []),
+    ...(costs
+      ? [tableSection(durability), { title: 'Each change, in every column', note: '', body: list(costsOf(result)) }]
+      : []),
     ...steadyTables(result).map(tableSection),
     ...trialTables(result).map(tableSection),
     ...(advice ? [tableSection(gridTable(advice))] : []),

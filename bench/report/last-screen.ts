@@ -21,14 +21,12 @@ import {
   costText,
   isOfBatching,
   LIMIT_NAMES,
+  quotedCost,
 } from './row-comparisons.js';
 import { batchSizeText, differences } from './row-settings.js';
 import { flushText, rateText, type SafetyCosts } from './safety-cost.js';
 import { narrowTable, SCREEN_COLUMNS, wrap } from './terminal.js';
 import { batchingVerdict, codecVerdict } from './workload-advice.js';
-
-/** The column that the summary quotes. Fewer writers are rare in a service, and more begin to measure this machine. */
-const QUOTED_WRITERS = 16;
 
 const line = (text: string): string => wrap(text, '', SCREEN_COLUMNS);
 const item = (text: string): string => wrap(text, '    ', SCREEN_COLUMNS).slice(2);
@@ -56,7 +54,7 @@ function answerOf(result: Report, safest: CellSettings): string {
 
 function safetyLines(changes: readonly RowChange[]): string[] {
   const quoted = changes.flatMap((change) => {
-    const cost = change.costs.findLast(({ writers = Infinity }) => writers <= QUOTED_WRITERS);
+    const cost = quotedCost(change);
     return cost ? { column: cost.column, cells: [changeName(change), costText(change, cost.comparison)] } : [];
   });
   if (quoted.length === 0) return [];

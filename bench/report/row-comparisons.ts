@@ -119,6 +119,20 @@ export function columnName({ kind, writers }: Column): string {
   return kind === 'java' ? "no waiting, Java's defaults" : 'no waiting';
 }
 
+/** The column that a summary quotes. Fewer writers are rare in a service, and more begin to measure this machine. */
+const QUOTED_WRITERS = 16;
+
+/** @returns undefined for a change that no writers measure */
+export function quotedCost({ costs }: RowChange): RowChange['costs'][number] | undefined {
+  return costs.findLast(({ writers = Infinity }) => writers <= QUOTED_WRITERS);
+}
+
+/** Like `comparisonText`, with only the quoted column. */
+export function briefComparisonText(change: RowChange): string {
+  const cost = quotedCost(change);
+  return comparisonText(cost === undefined ? change : { ...change, costs: [cost] });
+}
+
 /** The change, and a line for each column. */
 export function comparisonText(change: RowChange): string {
   const lines = change.costs.map((cost) => `${columnName(cost.column)}: ${costText(change, cost.comparison)}`);

@@ -5,8 +5,8 @@ import { count } from '../../harness/report/format.js';
 import { colour, render } from './charts.js';
 import type { SafetyCosts } from './safety-cost.js';
 
-const TITLE = 'Records/s, by writers that each wait for their ack';
-const HEIGHT = 250;
+const TITLE = 'Records/s, by waiting writers';
+const HEIGHT = 175;
 /** Rows beyond these share a colour, and are dashed. */
 const TONES: readonly Tone[] = ['sync', 'async', 'none', 'one', 'good', 'floor'];
 
@@ -27,7 +27,8 @@ export function writersChart({ rows, columns }: SafetyCosts, labels: readonly st
   });
   const svg = render(TITLE, {
     height: HEIGHT,
-    x: { type: 'point', domain: drawn.map(({ load }) => load), label: 'writers', padding: 0.4 },
+    marginLeft: 48,
+    x: { type: 'point', domain: drawn.map(({ load }) => load), label: null, padding: 0.4 },
     y: { type: 'log', label: null, grid: true, ticks: 4, tickFormat: count },
     marks,
   });

@@ -28,6 +28,7 @@ a { color: var(--sync); }
 .answers.first { margin-top: .8rem; } .answers.first h2 { font-size: 1.15rem; } .answers.first p { max-width: none; font-size: .92rem; margin-top: .3rem; }
 .safety { display: grid; grid-template-columns: repeat(auto-fit, minmax(min(100%, 21rem), 1fr)); gap: .6rem 1.2rem; margin: .8rem 0 0; }
 .safety h3 { margin: .3rem 0 0; } .safety svg.chart { max-width: 26rem; margin: 0; display: block; }
+.safety .legend { gap: 0 .8rem; margin: 0; font-size: .8rem; }
 .safety figcaption { white-space: pre-line; align-self: end; } .method { white-space: pre-line; } .curves { margin: 0; }
 .advice { margin: 0; } .advice svg.chart { max-width: 28rem; margin: 0; display: block; } .advice .legend { margin: 0; }
 .figures th { white-space: pre-line; vertical-align: bottom; line-height: 1.25; } .figures td { padding-block: .15rem; }

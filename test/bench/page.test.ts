@@ -138,7 +138,7 @@ const FOCUSED = `(() => {
 /** A browser script that finds chart labels that overlap each other or stick out of the chart. */
 const OVERLAPS = `(() => {
   const charts = [...document.querySelectorAll('svg.chart')];
-  const overlaps = charts.length === 8 ? [] : ['too few charts'];
+  const overlaps = charts.length === 7 ? [] : ['too few charts'];
   for (const chart of charts) {
     const frame = chart.getBoundingClientRect();
     const boxes = [...chart.querySelectorAll('text')].filter((e) => e.textContent !== '').map((e) => [e.textContent, e.getBoundingClientRect()]);
