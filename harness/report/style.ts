@@ -25,7 +25,7 @@ a { color: var(--sync); }
 .columns pre { margin: 0; user-select: all; } .columns h3 { margin-top: .3rem; }
 .answers section { background: var(--panel); border-radius: 6px; padding: .55rem .9rem; }
 .answers h2 { margin: 0; font-size: 1rem; font-weight: 400; } .answers p { margin: .15rem 0 0; font-size: .85rem; line-height: 1.4; }
-.answers.first { margin-top: .8rem; } .answers.first h2 { font-size: 1.15rem; } .answers.first p { max-width: none; font-size: .92rem; margin-top: .3rem; }
+.answers.first { margin-top: .8rem; } .answers.first h2 { font-size: 1.15rem; } .answers.first p { max-width: none; font-size: .92rem; margin-top: 0; }
 .safety { display: grid; grid-template-columns: repeat(auto-fit, minmax(min(100%, 21rem), 1fr)); gap: .6rem 1.2rem; margin: .8rem 0 0; }
 .safety h3 { margin: .3rem 0 0; } .safety svg.chart { max-width: 26rem; margin: 0; display: block; }
 .safety .legend { gap: 0 .8rem; margin: 0; font-size: .8rem; }
