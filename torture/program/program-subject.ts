@@ -8,7 +8,7 @@ import { shapeOf } from '../states/sites.js';
 import { StoreSubject } from '../states/store-subject.js';
 import type { Recording, Scene, Script, Subject } from '../states/subject.js';
 import type { Symptom } from '../states/verdict.js';
-import { type Image, isWithin, readImage, whyNoImage, writeImage } from '../trace/data-directory.js';
+import { type Image, isWithin, readImage, whyNoImage } from '../trace/data-directory.js';
 import type { Operation } from '../trace/traced-disk.js';
 import { mountCommand, whyNoMount } from './folder-mount.js';
 import { type HarmedFile, OldOrNew } from './old-or-new.js';
@@ -20,6 +20,7 @@ export class ProgramSubject implements Subject {
   readonly plan: ProgramPlan;
   readonly folder: string;
   readonly ports = [];
+  readonly hasUserFiles = true;
   readonly store: StoreSubject;
   /** Whether the user's check passes on the old state although the command has exited with 0, and so cannot see an ignored error. */
   acceptsOldState = false;
@@ -37,7 +38,7 @@ export class ProgramSubject implements Subject {
     const prefix = plan.isInPlace ? [] : mountCommand(root, plan.folder, cwd);
     this.store = new StoreSubject(plan, this.folder, cleanup, plan.seed, { root, seenAs: plan.folder, cwd, prefix });
     this.store.prepared = start;
-    if (plan.isInPlace) cleanup.atEnd(() => writeImage(root, start));
+    if (plan.isInPlace) cleanup.atEnd(() => this.store.reset(start));
   }
 
   #makeCopy(): string {

@@ -66,7 +66,7 @@ function save(
   };
   if (images.length === 0) throw new Error('the data is too large');
   for (const [i, image] of images.entries()) {
-    mkdirSync(join(path, `node-${i + 1}`), { recursive: true });
+    mkdirSync(join(path, `node-${i + 1}`), { recursive: true, mode: subject.hasUserFiles ? 0o700 : 0o777 });
     writeImage(join(path, `node-${i + 1}`), image);
   }
   if (subject.imageLine) return undefined;

@@ -210,6 +210,16 @@ export class StoreSubject implements Subject {
     return this.#plain?.seenAs ?? this.#root;
   }
 
+  /**
+   * Puts an image in the data directory, unless the program has made its path lead elsewhere, where the reset would delete other files.
+   * @returns whether it did
+   */
+  reset(image: Image): boolean {
+    const isSamePlace = existsSync(this.#root) && realpathSync(this.#root) === this.#root;
+    if (isSamePlace) writeImage(this.#root, image);
+    return isSamePlace;
+  }
+
   /** The data directory as it is now; none if it is too large for an image. */
   get imagesLeft(): Image[] {
     return whyNoImage(this.#root) === undefined ? [readImage(this.#root)] : [];
@@ -315,7 +325,10 @@ ${`${quote(reboot)} "$@"`.trim()} ${quote(words)} <"$image/input" 3>/dev/null 4>
   /** Runs a role to its end. @returns what went wrong, if anything */
   async #run(role: StoreRole, job: Job): Promise<Symptom | undefined> {
     const { scene, tracer, hasErrors, idleMs = 0, killAfter = PROMISES_MAX } = job;
-    if (scene?.images[0]) writeImage(this.#root, scene.images[0]);
+    if (scene?.images[0] && !this.reset(scene.images[0]))
+      throw this.mistake(
+        `it has removed ${this.#seenAs}, or put a link in its path, but may only change what is inside`,
+      );
     const child = this.#spawn(role, job);
     tracer?.follow(() => child.pid);
     let sinceMs = performance.now();

@@ -116,6 +116,8 @@ export interface Subject {
   keepCheck?(path: string, scene: Scene): string;
   /** For a subject that `--image` cannot start, the report's line about a kept data directory. */
   imageLine?(path: string): string;
+  /** Whether its images are copies of a user's own files, which others must not read. */
+  readonly hasUserFiles?: boolean;
 }
 
 /** Whether strace has made a call fail, after which the program may stop. */

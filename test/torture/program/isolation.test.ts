@@ -1,7 +1,7 @@
 // `varve torture run` leaves the user's folder as it was, however the command reaches it and however the tool ends.
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { digestOf, readImage } from '../../../torture/trace/data-directory.js';
@@ -53,4 +53,19 @@ test('without namespaces it names --in-place, which needs none and restores the 
   });
   expect(await torture('echo new >a', '--in-place')).toMatchObject({ code: 10 });
   expect(readFileSync('a', 'utf8')).toBe('old\n');
+});
+
+test('--in-place does not reset the folder to which the command has redirected --dir', async () => {
+  const torture = inNewFolder();
+  mkdirSync('../other');
+  writeFileSync('../other/precious', 'kept');
+  const other = join(process.cwd(), '../other');
+  const { code } = await torture('echo new >a; cd ..; mv state former; ln -s other state', '--in-place');
+  expect(readdirSync(other)).toEqual(['precious']);
+  expect(code).toBe(13);
+});
+
+test('only the user can read the copy of the folder that a failure saves', async () => {
+  expect(await inNewFolder()('echo new >a')).toMatchObject({ code: 10 });
+  expect(readdirSync('../out').map((name) => statSync(join('../out', name)).mode & 0o777)).toEqual([0o700]);
 });
