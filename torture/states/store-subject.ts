@@ -17,7 +17,7 @@ import { shellWord } from '../../src/input/terminal-text.js';
 import { quoted, RunError } from '../outcome/outcome.js';
 import { digestOf, type Image, readImage, whyNoImage, writeImage } from '../trace/data-directory.js';
 import { rebootCommand } from '../trace/reboot.js';
-import { addMarkedStacks, addNativeStacks } from '../trace/native-stacks.js';
+import { addMarkedStacks, addNativeStacks, addPythonStacks } from '../trace/native-stacks.js';
 import { pythonVariables } from '../trace/python-stacks.js';
 import { sizeSignalOption } from '../trace/size-limit.js';
 import { SYNC_CALLS, stacksCommand } from '../trace/strace.js';
@@ -245,9 +245,15 @@ export class StoreSubject implements Subject {
       addMarkedStacks(calls, first, marked.disks[0]!.calls, nameOf);
       if (calls.some(({ stack }) => stack.length > 0)) return;
     }
-    const names = [...calls.map(({ name }) => name), 'access', 'faccessat'];
-    const second = await this.#traceStacks(script.scene, names, pythonVariables(this.folder));
-    addNativeStacks(calls, first, second.calls, nameOf);
+    const names = calls.map(({ name }) => name);
+    // Python leaves thousands of marks while it loads its modules. Their native stacks would take minutes, so they get a run without.
+    const marks = await this.#traceStacks(
+      script.scene,
+      [...names, 'access', 'faccessat'],
+      pythonVariables(this.folder),
+    );
+    const native = addPythonStacks(calls, first, marks.calls, nameOf);
+    if (native.length > 0) addNativeStacks(native, first, (await this.#traceStacks(script.scene, names)).calls, nameOf);
   }
 
   async unreachedFunctions(killed: Scene): Promise<{ names: string[]; symptom?: Symptom }> {

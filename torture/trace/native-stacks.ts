@@ -1,6 +1,6 @@
 /**
  * Finds the stacks of a few calls of a program that is compiled, or written in Python. `strace -k` takes milliseconds for each call, which
- * is too slow for a recording. So after a failure the program runs once more, with only those kinds of call traced, and the two runs are
+ * is too slow for a recording. So after a failure the program runs again, with only those kinds of call traced, and the two runs are
  * matched up.
  */
 import { FRAMES_MAX } from '../../harness/target/call-marks.js';
@@ -52,20 +52,32 @@ export function addMarkedStacks(
     call.stack = commonFrames(counterpartsOf(call, first, second, shapeOf).map(({ stack }) => stack));
 }
 
-/** Gives calls of the first run their stacks. @param shapeOf takes from a path what differs between runs */
+/** Gives calls of the first run the stacks that Python has marked in the second. @returns the calls that Python did not make */
+export function addPythonStacks(
+  calls: readonly SystemCall[],
+  first: readonly SystemCall[],
+  second: readonly SystemCall[],
+  shapeOf: (path: string) => string,
+): SystemCall[] {
+  const ofPython = pythonStacks(second);
+  const others: SystemCall[] = [];
+  for (const call of calls) {
+    const stacks = counterpartsOf(call, first, second, shapeOf).map((one) => ofPython.get(one));
+    if (stacks.some(Boolean)) call.stack = commonFrames(stacks.map((stack) => stack ?? []));
+    else others.push(call);
+  }
+  return others;
+}
+
+/** Gives calls of the first run their native stacks. @param shapeOf takes from a path what differs between runs */
 export function addNativeStacks(
   calls: readonly SystemCall[],
   first: readonly SystemCall[],
   second: readonly SystemCall[],
   shapeOf: (path: string) => string,
 ): void {
-  const ofPython = pythonStacks(second);
-  const native = calls.flatMap((call) => {
+  const native = calls.map((call) => {
     const candidates = counterpartsOf(call, first, second, shapeOf);
-    if (candidates.some((one) => ofPython.has(one))) {
-      call.stack = commonFrames(candidates.map((one) => ofPython.get(one) ?? []));
-      return [];
-    }
     const texts = commonFrames(candidates.map(({ stack }) => stack)).filter((text) => !C_LIBRARY.test(text));
     return { call, frames: texts.slice(0, RESOLVED_FRAMES_MAX).flatMap((text) => parseFrame(text) ?? []) };
   });

@@ -69,11 +69,12 @@ export function straceCommand(file: string, injection?: Injection, hasData = tru
 
 /**
  * Like `straceCommand`, but records only these calls, each with its native stack.
- * @param variables are added to the program's environment
+ * @param variables are added to the program's environment, and make it mark its own stacks, in place of the native ones
  */
 export function stacksCommand(file: string, calls: readonly string[], variables: readonly string[] = []): string[] {
   const expressions = ['-e', `trace=${setOf([...calls, ...DENIED_CALLS])}`, '-e', DENIAL];
-  return ['strace', ...FORMAT, '-k', '-o', file, ...variables.flatMap((one) => ['-E', one]), ...expressions, '--'];
+  const source = variables.length === 0 ? ['-k'] : variables.flatMap((one) => ['-E', one]);
+  return ['strace', ...FORMAT, ...source, '-o', file, ...expressions, '--'];
 }
 
 /** Why this machine cannot trace a program; undefined if it can. */
