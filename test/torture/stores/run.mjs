@@ -1,5 +1,5 @@
 // Tortures the stores of examples/stores, whose libraries it installs, and a Varve that does not fsync its segments. It fails unless
-// each gets the verdict that the guide states within three minutes of CPU time. As root, it runs them as nobody, and confirms each failure by a real power cut.
+// each gets the verdict that the guide states within three minutes. As root, it runs them as nobody, and confirms each failure by a real power cut.
 //
 //   node test/torture/stores/run.mjs [EXAMPLE|SETTING…]
 import assert from 'node:assert/strict';
@@ -16,7 +16,7 @@ import { timed } from './timed.mjs';
 
 const LIBRARIES = ['@electric-sql/pglite@0.6.4', 'classic-level@3.0.0', 'lmdb@3.5.9', 'write-file-atomic@7.0.1'];
 const BBOLT = 'go.etcd.io/bbolt@v1.4.3';
-const CPU_SECONDS_MAX = 180;
+const RUN_MS_MAX = 180_000;
 /** The example, its setting, the exit code, and more flags. */
 const RUNS = [
   ['lmdb', 'sync', 0],
@@ -32,8 +32,7 @@ const RUNS = [
   ['sqlite-wal', 'NORMAL', 0],
   ['bbolt', 'default', 0],
   ['varve-log', 'default', 0],
-  // Each check is a new process, which spends most of its second on loading the modules of a build that is not bundled.
-  ['varve-table', 'default', 0, '--states', '10'],
+  ['varve-table', 'default', 0],
   ['varve-table-batches', 'default', 0, '--states', '30'],
   ['mutant', 'default', 10],
 ];
@@ -43,12 +42,18 @@ const cleanup = new Cleanup();
 const cwd = cleanup.folder();
 const whyNoCut = await whyNoPowerCut();
 
-/** Installs a copy of the build, which any user can read. */
-function installVarve(name) {
+/**
+ * Installs a copy of the build, which any user can read. It is bundled as the package is, since each check is a new process, which would
+ * spend most of its time on loading single files.
+ */
+function installVarve(name, mutate = () => {}) {
   const path = join(cwd, 'node_modules', name);
   fs.mkdirSync(path);
   execFileSync('cp', ['-RL', 'dist', 'build', 'package.json', path], { cwd: root });
   fs.symlinkSync(join(root, 'node_modules'), join(path, 'node_modules'));
+  mutate(path);
+  execFileSync(process.execPath, [join(root, 'scripts/bundle.mjs'), '--start'], { cwd: path });
+  fs.cpSync(join(path, 'dist/start'), join(path, 'dist'), { recursive: true });
   return path;
 }
 
@@ -108,8 +113,10 @@ execFileSync(
   { stdio: 'inherit' },
 );
 const program = join(installVarve('varve'), 'dist/src/cli/main.js');
-const writeback = join(installVarve('mutant'), 'dist/src/log/segments/segment-writeback.js');
-replace(writeback, writeback, /await segment\.file\.sync\(\w*\);/, ';');
+installVarve('mutant', (path) => {
+  const writeback = join(path, 'dist/src/log/segments/segment-writeback.js');
+  replace(writeback, writeback, /await segment\.file\.sync\(\w*\);/, ';');
+});
 replace(join(cwd, 'varve-log.mjs'), join(cwd, 'mutant.mjs'), /'varve'/, "'mutant'");
 const asNobody = { uid: 65534, gid: 65534, cwd };
 const user = spawnSync(process.execPath, [program, 'torture', '--help'], asNobody).status === 0 ? asNobody : { cwd };
@@ -121,13 +128,11 @@ for (const [name, setting, expected, ...flags] of RUNS) {
     execFileSync('sh', ['-c', `go mod init store && go get ${BBOLT} && go build bbolt.go`], { cwd });
   const file = join(cwd, `${name}.mjs`);
   const args = [program, 'torture', '--target', file, '--setting', setting, '--seed', '1', ...flags];
-  const { result, cpuSeconds, text } = await timed(() =>
-    spawnSync(process.execPath, args, { ...user, encoding: 'utf8' }),
-  );
+  const { result, tookMs, text } = await timed(() => spawnSync(process.execPath, args, { ...user, encoding: 'utf8' }));
   // A signal is handled only when the event loop turns. Without this, the next store would start, and the disks stay mounted.
   await delay(10);
   const { status, stdout, stderr } = result;
-  const isSlow = cpuSeconds > CPU_SECONDS_MAX;
+  const isSlow = tookMs > RUN_MS_MAX;
   console.log(`${name} ${setting}: exit code ${status}, expected ${expected}, in ${text}${isSlow ? ', SLOW' : ''}`);
   console.log(
     status === expected

@@ -14,6 +14,5 @@ export async function timed(work) {
   const cpuBefore = cpuSeconds();
   const result = await work();
   const tookMs = performance.now() - beganMs;
-  const cpu = cpuSeconds() - cpuBefore;
-  return { result, cpuSeconds: cpu, text: `${Math.round(tookMs / 1000)} s (${Math.round(cpu)} s of CPU)` };
+  return { result, tookMs, text: `${Math.round(tookMs / 1000)} s (${Math.round(cpuSeconds() - cpuBefore)} s of CPU)` };
 }
