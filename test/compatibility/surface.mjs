@@ -65,13 +65,23 @@ export function brokenFacts(pinned, current) {
 
 /** The command that the checkout's `varve` would parse its arguments with. */
 async function commandLine(root) {
+  const program = await programFor(root, []);
+  // A subcommand is loaded only if the arguments name it.
+  for (const [i, listed] of program.commands.entries())
+    program.commands[i] = (await programFor(root, [listed.name()])).commands.find(
+      (each) => each.name() === listed.name(),
+    );
+  return program;
+}
+
+async function programFor(root, args) {
   const { prototype } = loadPackage(root, 'commander').Command;
   const { parseAsync } = prototype;
   let program;
   prototype.parseAsync = function () {
     program = this;
   };
-  await loadPackage(root, './dist/src/cli/program.js').runProgram([]);
+  await loadPackage(root, './dist/src/cli/program.js').runProgram(args);
   prototype.parseAsync = parseAsync;
   return program;
 }
