@@ -56,6 +56,10 @@ export default [
       }),
   },
   {
+    difference: 'A persistent session does not expire, as in Mosquitto',
+    notice: 'RabbitMQ ends it after a day offline',
+  },
+  {
     difference: 'A persistent session also keeps messages of QoS 0',
     notice: 'They arrive when it resumes, as with `queue_qos0_messages` in Mosquitto',
   },
