@@ -21,7 +21,7 @@ import {
   parseStreamKey,
   ROOT,
 } from './stream-keys.js';
-import type { Range } from './table-calls.js';
+import type { OrderPoint, Range } from './table-calls.js';
 
 const ORDER_ROOT = '\0\x7f';
 /** Enough for `MAX_OPERATIONS`. */
@@ -29,12 +29,6 @@ const COUNT_DIGITS = 3;
 
 /** The keys of the orders of all sets. */
 export const ALL_LINKS: Range = [bytesOf(ORDER_ROOT), bytesOf('\0\x80'), false, Number.MAX_SAFE_INTEGER];
-
-/** A position, and the order that it refers to. */
-export interface OrderPoint {
-  readonly position: number;
-  readonly orderId: number;
-}
 
 /** Its position is that of the last of its records. */
 export interface Link extends OrderPoint {

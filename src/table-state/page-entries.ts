@@ -12,8 +12,7 @@
  */
 import { invariant } from '../errors/errors.js';
 import { sizeOfVarint, VarintReader, writeVarint } from '../record/varint.js';
-import type { OrderPoint } from './order-keys.js';
-import { lengthOf, offsetOf, type Place, positionOf } from './table-calls.js';
+import { lengthOf, offsetOf, type Place, positionOf, type OrderPoint } from './table-calls.js';
 
 const WIDE = 0x80;
 const EXPIRES = 0x40;

@@ -4,8 +4,7 @@
  */
 import { PIECE_BYTES } from './key-index.js';
 import { bytesOf, keyOf } from './key-map.js';
-import type { OrderPoint } from './order-keys.js';
-import { isLarge, type Location, lengthOf, MAX_BATCH, type Piece, placesOf } from './table-calls.js';
+import { isLarge, type Location, lengthOf, MAX_BATCH, type Piece, placesOf, type OrderPoint } from './table-calls.js';
 import type { ValueSpace } from './value-space.js';
 
 /** The memory of a staged write besides two copies of its key. It is no less than the key will take in the index. */

@@ -1,10 +1,18 @@
 /** Turns the calls that change streams into writes of ordinary keys. It reads the index, and changes nothing. */
 import type { KeyView } from './key-index.js';
 import { bytesOf, keyOf } from './key-map.js';
-import { lastLinkOf, linkKeyOf, type OrderPoint, orderBaseOf } from './order-keys.js';
+import { lastLinkOf, linkKeyOf, orderBaseOf } from './order-keys.js';
 import type { Write } from './staged-batches.js';
 import { baseOf, boundOf, NO_TAIL, streamKeyOf, type Tail, tailOf } from './stream-keys.js';
-import { type AppendCall, type Item, itemOf, type Place, type Range, type TrimCall } from './table-calls.js';
+import {
+  type AppendCall,
+  type Item,
+  itemOf,
+  type Place,
+  type Range,
+  type TrimCall,
+  type OrderPoint,
+} from './table-calls.js';
 import { follows, replayLevel } from './table-rules.js';
 
 /** The last key of the stream, or of its set's order, is malformed, so its next number is unknown. */

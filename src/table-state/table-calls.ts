@@ -7,7 +7,6 @@ import { type ErrorCode, VarveError } from '../errors/errors.js';
 import type { SessionKey } from '../machine/machine-record.js';
 import { unpack } from '../machine/values.js';
 import { isPlainMsgpack } from '../input/plain-msgpack.js';
-import type { OrderPoint } from './order-keys.js';
 import { MAX_NUMBER_BYTES, MAX_STREAM_ID } from './stream-keys.js';
 
 /** The machine version from which batches can be staged, and `clear` is atomic. */
@@ -357,4 +356,10 @@ function decodeRequest(bytes: Buffer): Request {
     cause = error;
   }
   throw new VarveError('INVALID_ARGUMENT', 'malformed table request', { cause });
+}
+
+/** A position, and the order that it refers to. */
+export interface OrderPoint {
+  readonly position: number;
+  readonly orderId: number;
 }

@@ -1,6 +1,5 @@
 /** Decodes the leader's results for the rest of the handle, and fetches the values that are too large for a reply. */
 import { VarveError } from '../errors/errors.js';
-import type { OrderPoint } from '../table-state/order-keys.js';
 import {
   type Item,
   isLarge,
@@ -8,6 +7,7 @@ import {
   type Refusal,
   type Result,
   type Sent,
+  type OrderPoint,
 } from '../table-state/table-calls.js';
 import type { TableLink } from './table-link.js';
 

@@ -2,9 +2,8 @@
 import { VarveError } from '../errors/errors.js';
 import { shown } from '../errors/shown.js';
 import { bytesOf, keyOf } from '../table-state/key-map.js';
-import type { OrderPoint } from '../table-state/order-keys.js';
 import { boundOf, endOf, NO_TAIL, parseStreamKey, type StreamKey, type Tail } from '../table-state/stream-keys.js';
-import type { Range, Read } from '../table-state/table-calls.js';
+import type { Range, Read, OrderPoint } from '../table-state/table-calls.js';
 import type { Answer, Found } from './answers.js';
 import { prepareRead } from './call-queue.js';
 import type { PinnedReads } from './pinned-reads.js';
