@@ -3,7 +3,6 @@
  * ACLs protect nothing while other machines can reach that port, and this file refuses to combine them. It judges the bound address,
  * since a proxy makes every client look local.
  */
-import { isLoopback } from '../input/address.js';
 import { VarveError } from '../errors/errors.js';
 import type { AccessState } from './access-state.js';
 
@@ -33,4 +32,8 @@ export function refuseBypass(port: OwnPort, protection: string | undefined): voi
 export function storedProtectionOf({ users, isEnforced }: AccessState): string | undefined {
   if (users.size > 0) return "the cluster's stored users";
   return isEnforced ? "the cluster's stored ACLs" : undefined;
+}
+
+export function isLoopback(host: string): boolean {
+  return host === 'localhost' || host === '::1' || /^127\.\d+\.\d+\.\d+$/.test(host);
 }

@@ -3,7 +3,7 @@
  * a cluster; the controller tracks later changes.
  */
 
-import { bypassOf } from '../access/open-port.js';
+import { bypassOf, isLoopback } from '../access/open-port.js';
 import { MAX_TIMER_MS } from '../concurrency/timer-limit.js';
 import type { Authorizer } from '../access/access-rules.js';
 import { check, checkCallback, integer } from '../errors/arguments.js';
@@ -13,7 +13,7 @@ import type { FlushMode } from '../disk/disk.js';
 import { VarveError } from '../errors/errors.js';
 import { didYouMean } from '../errors/suggestion.js';
 import { FEATURE_LEVEL } from '../conventions/features.js';
-import { isWildcard, sameAddress, isLoopback } from '../input/address.js';
+import { isWildcard, sameAddress } from '../input/address.js';
 import type { LogOptions, StoreOptions } from '../log/options.js';
 import { resolveLogOptions, resolveStoreOptions } from '../log/resolved-options.js';
 import { warnOfCallbackErrors } from '../diagnostics/callback-errors.js';

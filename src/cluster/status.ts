@@ -220,6 +220,9 @@ export interface UncleanRecovery {
   readonly isCopying?: true;
 }
 
+/** The fractions of the memory limit at which the alarm begins and ends. The rest is left for in-flight commands and consumers. */
+export const ALARM = { from: 0.8, until: 0.75 };
+
 /** The memory that stored state takes on one node, as estimated by the components that hold it. */
 export interface MemoryUsage {
   /** The total memory of all `holders`. */

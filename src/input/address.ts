@@ -33,7 +33,3 @@ export function sameAddress(a: HostAndPort, b: HostAndPort): boolean {
 export function isWildcard(host: string): boolean {
   return /^(?:0\.0\.0\.0|[0:]+)$/.test(host);
 }
-
-export function isLoopback(host: string): boolean {
-  return host === 'localhost' || host === '::1' || /^127\.\d+\.\d+\.\d+$/.test(host);
-}

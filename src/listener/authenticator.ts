@@ -1,5 +1,5 @@
 /** Checks passwords and tokens, and runs SASL exchanges. Unknown users get the same answers as a wrong password. */
-import { isLoopback } from '../input/address.js';
+import { isLoopback } from '../access/open-port.js';
 import { createHash, createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { BrokerSecurity, ScramCredential, ScramMechanism, TokenLogin, User, VarveError } from '../main.js';

@@ -1,6 +1,5 @@
 /** The options that every broker's listener has, and the rules that keep a listener from being open by accident. */
-import { isLoopback } from '../input/address.js';
-import { refuseBypass } from '../access/open-port.js';
+import { refuseBypass, isLoopback } from '../access/open-port.js';
 import { type Address, type Node, type ServerTlsOptions, VarveError } from '../main.js';
 import { DEFAULT_TOTAL_BYTES } from './resources.js';
 import { invalid as invalidValue, isInteger, isObject } from '../errors/arguments.js';

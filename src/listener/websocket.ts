@@ -6,7 +6,7 @@
  * A browser lets every page connect to every address, with the user's network position and client certificate. Only the `Origin`
  * header identifies the page. It is not compared with `Host`, which DNS rebinding would defeat.
  */
-import { isLoopback } from '../input/address.js';
+import { isLoopback } from '../access/open-port.js';
 import { isUtf8 } from 'node:buffer';
 import { Duplex } from 'node:stream';
 import { VarveError } from '../main.js';

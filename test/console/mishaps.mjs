@@ -20,7 +20,8 @@ export async function startOpenCluster(cleanup) {
     assert.equal(response.status, 200, await response.clone().text());
     return response.json();
   };
-  const varve = async (...args) => (await promisify(execFile)(process.execPath, [CLI, ...args, '--broker', broker])).stdout;
+  const varve = async (...args) =>
+    (await promisify(execFile)(process.execPath, [CLI, ...args, '--broker', broker])).stdout;
   for (const data of ['a', 'b', 'c']) await api('topic/publish', { ...EVENTS, value: { encoding: 'utf8', data } });
   return { url, secondUrl: `http://127.0.0.1:${ports.http + 1}`, broker, api, varve };
 }

@@ -1,5 +1,5 @@
 /** The cluster layout: each host's nodes, ports and directories. Later changes never give a node another id, port or directory. */
-import { isLoopback } from '../../input/address.js';
+import { isLoopback } from '../../access/open-port.js';
 import { posix } from 'node:path';
 import { checkClusterId } from '../../cluster/node-options.js';
 import { VarveError } from '../../errors/errors.js';

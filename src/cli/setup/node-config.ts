@@ -1,7 +1,8 @@
 /** The configuration file of a planned node: every setting of the node and of its listeners, with its help text as a comment. */
 import { isIP } from 'node:net';
 import { stringify } from 'yaml';
-import { formatAddress, isLoopback } from '../../input/address.js';
+import { formatAddress } from '../../input/address.js';
+import { isLoopback } from '../../access/open-port.js';
 import { LISTENERS, NATIVE } from '../dev-settings.js';
 import { wrapped } from '../reports/fitted-table.js';
 import { SETTINGS, type Setting } from '../settings.js';

@@ -5,8 +5,7 @@
 import { type DiskSpace, roomOn } from '../../controller/balance/room.js';
 import type { QueueFigures } from '../activity.js';
 import { type Finding, found } from '../finding.js';
-import { ALARM } from '../node/memory-account.js';
-import type { MemoryUsage } from '../status.js';
+import { ALARM, type MemoryUsage } from '../status.js';
 
 /** The memory of a queue with its entries in the topology, and of a waiting message: docs/guides/sizing.md. */
 const MEMORY_BYTES = { queue: 5000, message: 15 };

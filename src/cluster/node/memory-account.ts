@@ -13,11 +13,9 @@ import type { Channel } from '../machine/channels.js';
 import type { Metric } from '../../diagnostics/metric.js';
 import type { NodeEvent } from '../../diagnostics/node-event.js';
 import type { Cluster } from '../partition/cluster.js';
-import type { MemoryUsage } from '../status.js';
+import { ALARM, type MemoryUsage } from '../status.js';
 
 export const MEMORY_CHANNEL = 'varve-memory';
-/** The fractions of the memory limit at which the alarm begins and ends. The rest is left for in-flight commands and consumers. */
-export const ALARM = { from: 0.8, until: 0.75 };
 const SAMPLE_MS = 100;
 /** A peer's memory report expires after this long unless it is repeated, so that a frozen node cannot keep the alarm on. */
 const REPORT_MS = 5000;

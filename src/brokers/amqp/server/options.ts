@@ -1,5 +1,5 @@
 /** The options of an AMQP listener. */
-import { isLoopback } from '../../../input/address.js';
+import { isLoopback } from '../../../access/open-port.js';
 import { VarveError } from '../../../main.js';
 import { BODY_BYTES_CEILING, MAX_BODY_BYTES } from '../../../queue/main.js';
 import type { ListenerOptions } from '../../../listener/options.js';
