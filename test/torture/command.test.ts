@@ -58,7 +58,7 @@ test.each([
   ['--budget 20s', 'expected at least 2m'],
   ['--target missing.mjs --budget 20s', 'missing.mjs'],
   ['--seed 3 sim --budget 1s', '--seed has no effect before "sim"'],
-  ['simm', 'unknown command "varve torture simm"; expected one of sim, images, kill'],
+  ['simm', 'unknown command "varve torture simm"; expected one of run, sim, images, kill'],
 ])('torture %s is refused: %s', async (args, why) => {
   expect(await varve('torture', ...args.split(' '))).toMatchObject({ code: 2, stderr: expect.stringContaining(why) });
 });
