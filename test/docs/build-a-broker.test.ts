@@ -147,10 +147,10 @@ test('the jobs broker answers as documented, follows a recreated queue, and fini
   }
   expect(await ask('resize 42', 'crop 7')).toEqual(['queued', 'queued']);
   await expect.poll(() => printed).toEqual(['done: resize 42']);
-  const failed = async () => (await varve('queue', 'peek', 'failed', '--broker', `127.0.0.1:${port}`)).stdout;
+  const failed = async () => (await varve('queue', 'peek', 'jobs/failed', '--broker', `127.0.0.1:${port}`)).stdout;
   await expect.poll(failed).toMatch(/rejected in jobs: only "resize" is known.*crop 7/);
   await admin.deleteQueue('jobs');
-  await admin.createQueue('jobs', { deadLetterQueue: 'failed' });
+  await admin.createQueue('jobs');
   // Jobs are delivered in order, so the first has begun when the second is rejected.
   expect(await ask('resize é', 'crop 8')).toEqual(['queued', 'queued']);
   await expect.poll(failed).toContain('crop 8');
