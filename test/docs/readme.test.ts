@@ -34,7 +34,6 @@ const TYPESCRIPT = {
   'queues-tasks': queues.slice(1).join('\n'),
   'queues-on-a-node': reference('queue-engine')[0],
   clients: withTasks(reference('clients')),
-  durability: reference('durability')[0],
   ...Object.fromEntries(
     filesOf('examples/library', /\.mjs$/).map((file) => [`library-${basename(file, '.mjs')}`, read(file)]),
   ),
