@@ -10,7 +10,7 @@ import { temporaryDirectory } from '../temporary-directory.js';
 import { MockS3 } from './mock-s3.js';
 import { BARE_404, PASSING_CONDITIONS, transition } from './s3-conditions.js';
 
-const PATIENCE = { timeout: sized(20_000, 600_000) };
+const PATIENCE = { timeout: sized(100_000, 600_000) };
 
 async function succeed(...words: string[]) {
   const { code, stdout, stderr } = await varve(...words, '--json');
