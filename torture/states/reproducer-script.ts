@@ -207,7 +207,7 @@ def send_writes(disk, trap=None):
                 for _ in together:
                     reply = store.reply('a write does not finish', 5 if S['hasError'] else S['patienceSeconds'])
                     (acknowledged if reply.get('error') is None else failed).add(reply['id'])
-            if is_limited: limit_files(resource.RLIM_INFINITY)
+            if is_limited and not limit['isLasting']: limit_files(resource.RLIM_INFINITY)
             if len(failed) >= 4: break
         if trap and S['canClose']: store.close()
     except (Failed, ProcessLookupError, BrokenPipeError) as failure:

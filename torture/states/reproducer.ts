@@ -13,14 +13,14 @@ import { KEYS, REOPEN_AFTER, requestOf, roundsOf } from '../../harness/target/ke
 import { shellWord } from '../../src/input/terminal-text.js';
 import { quoted } from '../outcome/outcome.js';
 import { writeImage } from '../trace/data-directory.js';
-import { limitFor } from '../trace/size-limit.js';
+import { destinationOf, isBelow, type LimitedWrite, limitFor } from '../trace/size-limit.js';
 import { DENIAL, expressionOf } from '../trace/strace.js';
 import { crashCallOf } from './crash-call.js';
 import { type Evidence, FIRST_CRASH } from './kept-image.js';
 import { type Debt, graceOf, lineOf } from './ledger.js';
 import { MODULE_SERVER, SCRIPT } from './reproducer-script.js';
 import { CLEAN_EXIT, type StoreSubject } from './store-subject.js';
-import { hasFailedCall } from './subject.js';
+import { hasFailedCall, type Recording } from './subject.js';
 import type { Trial } from './trials.js';
 
 /** The script's arguments. */
@@ -55,6 +55,13 @@ function historyOf({ sent, owed }: Debt, isKeyValue: boolean): object {
   };
 }
 
+/** Whether the load's last write was refused too. On a busy machine, a short load can end before the limit is lifted. */
+function hasStayedFull({ disks }: Recording, { call }: LimitedWrite): boolean {
+  const { calls, root } = disks[0]!;
+  const last = calls.findLast((one) => one.name === call && isBelow(destinationOf(one), root));
+  return last !== undefined && /EFBIG/.test(last.resultText);
+}
+
 /** How the script repeats the fault of a load: by strace, or by a limit on the size of files. */
 function faultOf({ recording, error, isKill }: Trial): object {
   const { injection } = recording.script;
@@ -63,7 +70,8 @@ function faultOf({ recording, error, isKill }: Trial): object {
     // The seed is the first promise, so this count is the number of the write that was running.
     const write = error.recording.ledger.acknowledged.filter(([, one]) => one.acknowledgedMs < error.write.atMs).length;
     const { isShort, position = error.write.sizeBefore! } = injection.limit;
-    return { hasError, wrapper: [], sizeLimit: { write, bytes: isShort ? limitFor(position) : position } };
+    const bytes = isShort ? limitFor(position) : position;
+    return { hasError, wrapper: [], sizeLimit: { write, bytes, isLasting: hasStayedFull(recording, injection.limit) } };
   }
   // Holds before a power cut would only give the kernel time to write.
   if (injection === undefined || injection.limit || !(hasError || isKill)) return { hasError, wrapper: [] };
