@@ -19,7 +19,7 @@ import {
 
 const WRITERS = [1, 16, 128];
 /** The pairs of slices behind each comparison, unless `--rounds` sets them. */
-const PAIRS = 20;
+const PAIRS = { inShortRounds: 40, inLongRounds: 20 };
 /** Even a single core compresses enough to fill this link. */
 export const SLOW_LINK_MBPS = 50;
 /** Two uncompressed batches keep the slow link full. More would only take long to drain. */
@@ -55,8 +55,10 @@ export function hasMainTable({ mainTableOnly, oneChange, lightLoads }: BenchPlan
   return mainTableOnly === true || (oneChange === true && lightLoads === true);
 }
 
-export function pairsOf({ pairs = PAIRS }: BenchPlan): number {
-  return pairs;
+/** A round is long if it has a preset's many rows, or must drain small batches or the slow link. */
+export function pairsOf(plan: BenchPlan): number {
+  const hasLongRounds = !plan.mainTableOnly || plan.hasBatchRows || hasSlowLink(plan);
+  return plan.pairs ?? (hasLongRounds ? PAIRS.inLongRounds : PAIRS.inShortRounds);
 }
 
 /** The emulated environment if there is one, since its disk and link are more like those of production. */

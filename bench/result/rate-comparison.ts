@@ -12,7 +12,7 @@ const LEAST_MARGIN = 1.07;
 export const SAME_WITHIN_PERCENT = 10;
 /** Ratios between these are stated in percent, in steps of `PERCENT_STEP`, and others as factors of two digits. */
 const IN_PERCENT: Interval = { low: 0.4, high: 2 };
-const PERCENT_STEP = 5;
+const PERCENT_STEP = 2;
 
 export interface Rates {
   /** The records per second in each round; undefined if its slice had no samples. */

@@ -47,8 +47,8 @@ test('the preset start ends on one screen, which begins with the answer', async 
   for (const line of lines) expect(line.length, line).toBeLessThanOrEqual(80);
   const text = plain(lines.join('\n'));
   expect(text).toContain('What safety costs 16 writers (99 % intervals)');
-  expect(text).toContain('acks=all instead of acks=1 15–30 % fewer records/s');
-  expect(text).toContain('flush=sync instead of flush=none 45–55 % fewer records/s');
+  expect(text).toContain('acks=all instead of acks=1 18–30 % fewer records/s');
+  expect(text).toContain('flush=sync instead of flush=none 46–54 % fewer records/s');
   expect(text).toContain('Without waiting, the network limits every row');
   expect(text).toContain(
     "zstd: 6.5–7.5 times the records/s at 50 Mbit/s; 86 % fewer bytes; 2 instead of 1 µs of the producer's CPU",
@@ -68,7 +68,7 @@ test('each comparison changes one setting of the recommended row, and names the 
     'acks=all instead of acks=0',
   ]);
   expect(reasons[1]).toContain(
-    '16 writers: 45–55 % fewer records/s; 128 writers: at least 40 % fewer records/s, as the network limited flush=none; ' +
+    '16 writers: 46–54 % fewer records/s; 128 writers: at least 42 % fewer records/s, as the network limited flush=none; ' +
       'no waiting: cannot tell, since the network limited both.',
   );
   expect(reasons.at(-1)).toMatch(

@@ -113,6 +113,15 @@ test.each([
   expect(planFrom({ ...question, ...flags })).toEqual({ ...planFrom(question), ...change });
 });
 
+test.each([
+  [{ acks: '1,all' }, 40],
+  [{ replicas: '1,3' }, 40],
+  [{ batch: '1,16k' }, 20],
+  [{ preset: 'start' }, 20],
+])('%j is measured in %d pairs', (flags, pairs) => {
+  expect(pairsOf(planFrom(flags))).toBe(pairs);
+});
+
 test('--rounds sets the pairs of the preset start too, but not in a scenario file', () => {
   expect(planFrom({ preset: 'start', rounds: '50' })).toEqual({ ...planFrom({ preset: 'start' }), pairs: 50 });
   const scenario = parseScenario('preset: start\nrounds: 3', 's.yaml');

@@ -6,9 +6,9 @@ import { randomFrom } from '../../harness/statistics.js';
 const steady = (rate, limitedBy = undefined) => ({ rates: Array(24).fill(rate), limitedBy });
 
 test.each([
-  [68, 'differs', 0.6, 0.75],
-  [100, 'same', 0.9, 1.1],
-  [104, 'unclear', 0.95, 1.15],
+  [68, 'differs', 0.62, 0.74],
+  [100, 'same', 0.92, 1.08],
+  [104, 'unclear', 0.96, 1.12],
   [140, 'differs', 1.3, 1.5],
   [1500, 'differs', 14, 17],
   [10, 'differs', 1 / 11, 1 / 9.3],
