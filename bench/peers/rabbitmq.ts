@@ -13,10 +13,11 @@ import { connect } from 'node:net';
 import { delimiter, dirname, join } from 'node:path';
 import { freePorts } from '../../harness/free-ports.js';
 import { type ServerProcess, untilReady } from '../../harness/server-process.js';
-import type { Broker, Row } from './broker.js';
+import type { Broker, Deployment, Row } from './broker.js';
 import { javaDriver } from './driver-build.js';
 import type { Reply } from './driver-process.js';
 import { condaPackage, findInstalled } from './install.js';
+import type { PeerContext } from './peer.js';
 import { placeData, startServer } from './server.js';
 
 const NODES = 3;
@@ -105,6 +106,44 @@ async function reach(port: number): Promise<void> {
   socket.destroy();
 }
 
+export async function startRabbitMq(
+  program: string,
+  { folder, cleanup, disks }: PeerContext,
+  count: number,
+): Promise<Deployment> {
+  writeFileSync(join(folder, '.erlang.cookie'), randomBytes(16).toString('hex'), { mode: 0o400 });
+  const [mapperPort, ...free] = await freePorts(1 + 3 * count);
+  const nodes = Array.from({ length: count }, (_, i): Ports => {
+    const [amqp, stream, distribution] = free.slice(3 * i) as [number, number, number];
+    return { amqp, stream, distribution };
+  });
+  const shared = {
+    HOME: folder,
+    // A conda environment has its Erlang beside the server.
+    PATH: `${dirname(program)}${delimiter}${process.env['PATH']}`,
+    ERL_EPMD_PORT: `${mapperPort}`,
+    ERL_EPMD_ADDRESS: '127.0.0.1',
+  };
+  // Erlang would otherwise start epmd as a daemon and leave it running.
+  const mapper = startServer({ name: 'epmd', command: 'epmd', args: [], env: shared, folder }, cleanup);
+  await untilReady('epmd', [mapper], () => reach(mapperPort as number));
+  const servers: ServerProcess[] = [];
+  for (const [i, ports] of nodes.entries()) {
+    const name = `rabbitmq-${i + 1}`;
+    const home = join(folder, name);
+    mkdirSync(home);
+    const env = { ...shared, ...configure(home, i, ports) };
+    const machines = placeData(home, disks?.[i]);
+    servers.push(startServer({ name, command: unwrapped(program), args: [], env, folder: home, machines }, cleanup));
+    // A node opens its AMQP port only after it has joined the first node's cluster.
+    await untilReady(name, servers, () => reach(ports.amqp));
+  }
+  const [address, ...otherAddresses] = nodes.map(({ amqp }) => `amqp://guest:guest@127.0.0.1:${amqp}`);
+  // By default a queue's first leader is on the node of the connection that declares it.
+  const leader = async (): Promise<number> => 0;
+  return { address: address!, otherAddresses, servers, leader, rows: (info) => rows(info, nodes[0]!.stream) };
+}
+
 export const rabbitmq: Broker = {
   name: 'rabbitmq',
   addressHelp: 'amqp://user:password@host:port[?stream_port=N] of a running RabbitMQ node',
@@ -114,39 +153,7 @@ export const rabbitmq: Broker = {
   warmUpFactor: 2,
   find: () => findInstalled(SERVER, 'rabbitmq-server'),
 
-  async start(program, { folder, cleanup, disks }) {
-    writeFileSync(join(folder, '.erlang.cookie'), randomBytes(16).toString('hex'), { mode: 0o400 });
-    const [mapperPort, ...free] = await freePorts(1 + 3 * NODES);
-    const nodes = Array.from({ length: NODES }, (_, i): Ports => {
-      const [amqp, stream, distribution] = free.slice(3 * i) as [number, number, number];
-      return { amqp, stream, distribution };
-    });
-    const shared = {
-      HOME: folder,
-      // A conda environment has its Erlang beside the server.
-      PATH: `${dirname(program)}${delimiter}${process.env['PATH']}`,
-      ERL_EPMD_PORT: `${mapperPort}`,
-      ERL_EPMD_ADDRESS: '127.0.0.1',
-    };
-    // Erlang would otherwise start epmd as a daemon and leave it running.
-    const mapper = startServer({ name: 'epmd', command: 'epmd', args: [], env: shared, folder }, cleanup);
-    await untilReady('epmd', [mapper], () => reach(mapperPort as number));
-    const servers: ServerProcess[] = [];
-    for (const [i, ports] of nodes.entries()) {
-      const name = `rabbitmq-${i + 1}`;
-      const home = join(folder, name);
-      mkdirSync(home);
-      const env = { ...shared, ...configure(home, i, ports) };
-      const machines = placeData(home, disks?.[i]);
-      servers.push(startServer({ name, command: unwrapped(program), args: [], env, folder: home, machines }, cleanup));
-      // A node opens its AMQP port only after it has joined the first node's cluster.
-      await untilReady(name, servers, () => reach(ports.amqp));
-    }
-    const [address, ...otherAddresses] = nodes.map(({ amqp }) => `amqp://guest:guest@127.0.0.1:${amqp}`);
-    // By default a queue's first leader is on the node of the connection that declares it.
-    const leader = async (): Promise<number> => 0;
-    return [{ address: address!, otherAddresses, servers, leader, rows: (info) => rows(info, nodes[0]!.stream) }];
-  },
+  start: async (program, context) => [await startRabbitMq(program, context, NODES)],
 
   external(address) {
     const streamPort = /[?&]stream_port=(\d+)/.exec(address)?.[1];

@@ -33,21 +33,22 @@ export function redisPackages(): string {
   return installOnce('redis-adapters', REDIS_PACKAGES);
 }
 
-export async function startNode(cleanup: Cleanup): Promise<{ brokers: string[]; pid: number }> {
+export async function startNode(
+  cleanup: Cleanup,
+  moreFlags: readonly string[] = [],
+): Promise<{ brokers: string[]; pid: number }> {
   const address = `127.0.0.1:${(await freePorts(1))[0]}`;
   const flags = `node --id 1 --cluster-id adapters --data data --format-if-missing --listen ${address}`;
-  const args = [compiled('src/cli/main.js'), ...flags.split(' ')];
+  const args = [compiled('src/cli/main.js'), ...flags.split(' '), ...moreFlags];
   const node = startServer({ name: 'varve', command: process.execPath, args, folder: cleanup.folder() }, cleanup);
   await node.logged('"ready"');
   return { brokers: [address], pid: node.pid! };
 }
 
 /** Starts a Redis that, like Varve, answers a write once it is on disk. @returns its port */
-export async function startRedis(cleanup: Cleanup): Promise<number> {
+export async function startRedis(cleanup: Cleanup, command = 'redis-server'): Promise<number> {
   const [port] = await freePorts(1);
   const args = [...`--bind 127.0.0.1 --port ${port} --appendonly yes --appendfsync always --save`.split(' '), ''];
-  await startServer({ name: 'redis', command: 'redis-server', args, folder: cleanup.folder() }, cleanup).logged(
-    'Ready to accept',
-  );
+  await startServer({ name: 'redis', command, args, folder: cleanup.folder() }, cleanup).logged('Ready to accept');
   return port!;
 }

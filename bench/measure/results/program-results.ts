@@ -49,3 +49,20 @@ export interface JobsResult {
   /** How much a node's memory grew when the idle workers had started. */
   readonly idleBytes: number;
 }
+
+export interface OperationTimes {
+  readonly operation: string;
+  readonly peer: string;
+  /** The mean time of the operation in each round. */
+  readonly varveMs: readonly number[];
+  readonly peerMs: readonly number[];
+  /** Whether each system had two successive warm-up rounds that agreed. */
+  readonly isWarm: boolean;
+}
+
+export interface OperationsResult {
+  readonly roundMs: number;
+  readonly rows: readonly OperationTimes[];
+  /** The operations whose peer was missing, or that failed. */
+  readonly skipped: readonly string[];
+}

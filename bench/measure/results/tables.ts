@@ -10,6 +10,7 @@ import type { VolumeResult } from '../volume/volume-share.js';
 import { figure, LEAD_ROUNDS, ratioOfRounds } from './cells.js';
 import type { TableDefinition } from './definition.js';
 import { PRODUCTION, REREADS, SUSTAINED } from './kafka-tables.js';
+import { OPERATIONS } from './operations-table.js';
 import type { JobsResult, PerfTestResult, ReconnectResult } from './program-results.js';
 
 const START: TableDefinition = {
@@ -186,6 +187,7 @@ export const TABLES: readonly TableDefinition[] = [
   SUSTAINED,
   RABBITMQ,
   JOBS,
+  OPERATIONS,
   STREAMS,
   VOLUME,
 ];
