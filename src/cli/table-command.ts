@@ -19,7 +19,7 @@ import { findLog } from '../table/transfer/folder-log.js';
 import { salvageTable } from '../table/transfer/salvage.js';
 import { storedPages } from '../table/transfer/stored-table.js';
 import { type BrokerFlags, print, tellIfNobodyAnswers, withBroker } from './broker-command.js';
-import { dumpText, entryLine, jsonLine, readDump } from './records/dump-text.js';
+import { dumpChunks, entryLine, jsonLine, readDump } from './records/dump-text.js';
 import { jsonBytes } from './records/record-text.js';
 import { writeOutput } from './records/standard-output.js';
 import { plural } from './reports/plural.js';
@@ -112,7 +112,7 @@ async function get(table: string, text: string, flags: Flags, command: Command):
     process.exitCode = INCOMPLETE;
     return;
   }
-  await writeOutput(flags.json ? Buffer.from(entryLine(entry)) : entry.value);
+  await writeOutput(flags.json ? entryLine(entry) : entry.value);
   if (!flags.json && process.stdout.isTTY) print('');
 }
 
@@ -121,7 +121,7 @@ async function dump(table: string, flags: Flags, command: Command): Promise<void
   const lt =
     flags.prefix !== undefined ? endOfPrefix(gte) : flags.lt === undefined ? undefined : parseKey(flags.lt, flags);
   await withPages(locate(table, command), { gte, ...(lt && { lt }) }, async (pages) => {
-    for await (const text of dumpText(pages)) if (!(await writeOutput(Buffer.from(text)))) break;
+    for await (const chunk of dumpChunks(pages)) if (!(await writeOutput(chunk))) break;
   });
 }
 

@@ -10,6 +10,7 @@
 import type { VarveError } from '../../errors/errors.js';
 import { type Line, LineError, parseJsonLine, readLines } from '../../input/lines.js';
 import { printable, quoted } from '../../input/terminal-text.js';
+import { ValueWriter } from '../../machine/values.js';
 import { MAX_BATCH, MAX_KEY_BYTES } from '../../table-state/table-calls.js';
 import type { KeyEntry, Page } from '../../table/transfer/entries.js';
 import { bytesOf, jsonBytes } from './record-text.js';
@@ -21,27 +22,70 @@ const TEXT_BYTES_MAX = 16 * 2 ** 20;
 const LINE_BYTES_MAX = 1.5 * MAX_BATCH.bytes;
 /** An earlier time, before March 1973, was surely meant in seconds. */
 const EXPIRY_MIN = 1e11;
+const CHUNK_BYTES = 256 * 1024;
+const BEFORE_KEY = Buffer.from('{"key":');
+const BEFORE_VALUE = Buffer.from(',"value":');
+const LINE_END = Buffer.from('}\n');
+const ASCII = { first: 0x20, last: 0x7e, quote: 0x22, backslash: 0x5c };
 
 type Fields = Readonly<Record<string, unknown>>;
 
-export function entryLine({ key, value, expiresAt }: KeyEntry): string {
-  const shown = value.length > TEXT_BYTES_MAX ? { base64: value.toString('base64') } : jsonBytes(value);
-  return jsonLine({ key: jsonBytes(key), value: shown, expiresAt: expiresAt || undefined });
+export function entryLine(entry: KeyEntry): Buffer {
+  const writer = new ValueWriter();
+  writeEntry(writer, entry);
+  return writer.take();
 }
 
 export function jsonLine(fields: Fields): string {
   return `${printable(JSON.stringify(fields))}\n`;
 }
 
-/** @param pages at least one */
-export async function* dumpText(pages: AsyncIterable<Page>): AsyncGenerator<string> {
+/** Yields the dump in chunks of whole lines. @param pages at least one */
+export async function* dumpChunks(pages: AsyncIterable<Page>): AsyncGenerator<Buffer> {
+  const writer = new ValueWriter(4 * CHUNK_BYTES);
   let keys: number | undefined;
   for await (const { revision, entries } of pages) {
-    if (keys === undefined) yield jsonLine({ ...HEAD, revision });
+    if (keys === undefined) yield Buffer.from(jsonLine({ ...HEAD, revision }));
     keys = (keys ?? 0) + entries.length;
-    yield entries.map(entryLine).join('');
+    for (const entry of entries) {
+      writeEntry(writer, entry);
+      if (writer.length >= CHUNK_BYTES) yield writer.take();
+    }
+    yield writer.take();
   }
-  yield jsonLine({ keys });
+  yield Buffer.from(jsonLine({ keys }));
+}
+
+function writeEntry(writer: ValueWriter, { key, value, expiresAt }: KeyEntry): void {
+  writer.bytes(BEFORE_KEY);
+  writeField(writer, key);
+  writer.bytes(BEFORE_VALUE);
+  writeField(writer, value);
+  writer.bytes(expiresAt === 0 ? LINE_END : Buffer.from(`,"expiresAt":${expiresAt}}\n`));
+}
+
+function writeField(writer: ValueWriter, bytes: Buffer): void {
+  const isTooLong = bytes.length > TEXT_BYTES_MAX;
+  if (!isTooLong && writeAscii(writer, bytes)) return;
+  const shown = isTooLong ? { base64: bytes.toString('base64') } : jsonBytes(bytes);
+  writer.bytes(Buffer.from(printable(JSON.stringify(shown))));
+}
+
+/** Writes printable ASCII as a JSON string, without decoding it. @returns false for any other bytes, and then writes nothing */
+function writeAscii(writer: ValueWriter, bytes: Buffer): boolean {
+  const { length } = writer;
+  writer.byte(ASCII.quote);
+  for (let i = 0; i < bytes.length; i++) {
+    const byte = bytes[i]!;
+    if (byte < ASCII.first || byte > ASCII.last) {
+      writer.truncate(length);
+      return false;
+    }
+    if (byte === ASCII.quote || byte === ASCII.backslash) writer.byte(ASCII.backslash);
+    writer.byte(byte);
+  }
+  writer.byte(ASCII.quote);
+  return true;
 }
 
 /** Reads one dump, or several that were joined. @throws LineError */

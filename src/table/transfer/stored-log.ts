@@ -5,7 +5,8 @@
 import { VarveError } from '../../errors/errors.js';
 import { inParallel, PARALLEL_FILES } from '../../concurrency/in-parallel.js';
 import type { ReadableFiles } from '../../inspect/read-only-files.js';
-import { comparePlaces, lengthOf, type Place } from '../../table-state/table-calls.js';
+import { Views } from '../../record/bytes.js';
+import { comparePlaces, lengthOf, offsetOf, type Place, positionOf } from '../../table-state/table-calls.js';
 import { countWhile } from '../../table-state/value-space.js';
 import { type Gap, type StoredRecord, type StoredSegment, walkSegment } from './segment-walk.js';
 
@@ -25,7 +26,9 @@ interface Run {
   readonly stretch: Stretch;
   readonly from: number;
   to: number;
-  readonly places: { readonly place: Place; readonly at: number }[];
+  /** For each place, its index among those that are wanted, and its position in the bytes that are read. */
+  readonly indexes: number[];
+  readonly positions: number[];
 }
 
 export class StoredLog {
@@ -63,38 +66,50 @@ export class StoredLog {
     }
   }
 
-  /** @returns the bytes of each place, except those that lie in a gap or before the log */
-  async readPlaces(places: readonly Place[]): Promise<Map<Place, Buffer>> {
-    const found = new Map<Place, Buffer>();
-    await inParallel(await this.#runsOf(places), PARALLEL_FILES, async (run) => {
-      const bytes = await this.#files.readFile(run.stretch.path, run.from, run.to - run.from);
-      if (bytes?.length !== run.to - run.from)
+  /** @returns the bytes of each place; undefined for one that lies in a gap or before the log */
+  async readPlaces(places: readonly Place[]): Promise<(Buffer | undefined)[]> {
+    const found = new Array<Buffer | undefined>(places.length).fill(undefined);
+    await inParallel(await this.#runsOf(places), PARALLEL_FILES, async ({ stretch, from, to, indexes, positions }) => {
+      const bytes = await this.#files.readFile(stretch.path, from, to - from);
+      if (bytes?.length !== to - from)
         throw new VarveError(
           'DIRECTORY_LOCKED',
           `${this.name} changed while it was read: stop the program that uses it`,
         );
-      for (const { place, at } of run.places) found.set(place, Buffer.from(bytes.subarray(at, at + lengthOf(place))));
+      // The values are copied, since the bytes between them can be many times as many.
+      const values = Buffer.allocUnsafe(indexes.reduce((sum, index) => sum + lengthOf(places[index]!), 0));
+      const views = new Views();
+      for (let i = 0, filled = 0; i < indexes.length; i++) {
+        const length = lengthOf(places[indexes[i]!]!);
+        found[indexes[i]!] = views.of(values, filled, length)!;
+        filled += bytes.copy(values, filled, positions[i], positions[i]! + length);
+      }
     });
     return found;
   }
 
   async #runsOf(places: readonly Place[]): Promise<Run[]> {
     const runs: Run[] = [];
-    for (const place of places.toSorted(comparePlaces)) {
-      const [offset, position, length] = place;
-      const segment = this.segments[countWhile(this.segments, ({ base }) => base <= offset) - 1];
-      if (segment === undefined) continue;
-      if (!this.#stretches.has(segment)) await this.#walk(segment);
-      const stretch = this.#stretches.get(segment)!.find(({ bodies }) => bodies.has(offset));
+    let offset = -1;
+    let stretch: Stretch | undefined;
+    for (const index of places.map((_, i) => i).sort((a, b) => comparePlaces(places[a]!, places[b]!))) {
+      const place = places[index]!;
+      if (offsetOf(place) !== offset) {
+        offset = offsetOf(place);
+        const segment = this.segments[countWhile(this.segments, ({ base }) => base <= offset) - 1];
+        if (segment !== undefined && !this.#stretches.has(segment)) await this.#walk(segment);
+        stretch = segment && this.#stretches.get(segment)!.find(({ bodies }) => bodies.has(offset));
+      }
       if (stretch === undefined) continue;
-      const from = stretch.bodies.get(offset)! + position;
+      const from = stretch.bodies.get(offset)! + positionOf(place);
       let run = runs.at(-1);
       if (run?.stretch !== stretch || from - run.to > RUN.distanceBytes || from - run.from > RUN.bytes) {
-        run = { stretch, from, to: from, places: [] };
+        run = { stretch, from, to: from, indexes: [], positions: [] };
         runs.push(run);
       }
-      run.to = Math.max(run.to, from + length);
-      run.places.push({ place, at: from - run.from });
+      run.to = Math.max(run.to, from + lengthOf(place));
+      run.indexes.push(index);
+      run.positions.push(from - run.from);
     }
     return runs;
   }

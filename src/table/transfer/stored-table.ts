@@ -5,7 +5,7 @@ import { decodePart, MachineRecord, type SnapshotPart } from '../../machine/mach
 import { MachineState } from '../../machine/machine-state.js';
 import { type FoundSnapshot, SnapshotFinder } from '../../machine/snapshot-search.js';
 import type { Row } from '../../table-state/key-index.js';
-import { placesOf, type Range } from '../../table-state/table-calls.js';
+import { lengthOf, type Place, placesOf, type Range } from '../../table-state/table-calls.js';
 import { TableState } from '../../table-state/table-state.js';
 import { hasExpired, type KeyEntry, type Page } from './entries.js';
 import type { Gap } from './segment-walk.js';
@@ -15,7 +15,10 @@ import { leadAfterDowntime } from '../../machine/leader-clock.js';
 /** Pages are large, so that many of their values are neighbours in the log. */
 const PAGE = { keys: 65_536, bytes: 16 * 2 ** 20 };
 
-type KeyRow = readonly [key: Buffer, row: Row];
+interface KeyRow {
+  readonly key: Buffer;
+  readonly row: Row;
+}
 
 export interface Replayed {
   readonly state: TableState;
@@ -68,15 +71,24 @@ export async function* pagesOf(
   onLost: (key: Buffer) => void,
 ): AsyncGenerator<Page> {
   for (const rows of liveRows(state, range, leadAfterDowntime(time, log.lastAppend, Date.now()))) {
-    const found = await log.readPlaces(rows.flatMap(([, { value }]) => placesOf(value)));
+    const places: Place[] = [];
+    for (const { row } of rows) for (const place of placesOf(row.value)) places.push(place);
+    const found = await log.readPlaces(places);
     const entries: KeyEntry[] = [];
-    for (const [key, { value, expiresAt }] of rows) {
-      const pieces = placesOf(value).map((place) => found.get(place));
-      if (!pieces.every((piece) => piece !== undefined)) onLost(key);
-      else entries.push({ key, value: pieces.length === 1 ? pieces[0]! : Buffer.concat(pieces), expiresAt });
+    let next = 0;
+    for (const { key, row } of rows) {
+      const count = placesOf(row.value).length;
+      const value = count === 1 ? found[next] : joined(found.slice(next, next + count));
+      next += count;
+      if (value === undefined) onLost(key);
+      else entries.push({ key, value, expiresAt: row.expiresAt });
     }
     yield { revision: state.revision, entries };
   }
+}
+
+function joined(pieces: readonly (Buffer | undefined)[]): Buffer | undefined {
+  return pieces.every((piece) => piece !== undefined) ? Buffer.concat(pieces) : undefined;
 }
 
 function* liveRows({ index }: TableState, range: Range, leadMs: number): Generator<KeyRow[]> {
@@ -86,8 +98,8 @@ function* liveRows({ index }: TableState, range: Range, leadMs: number): Generat
   for (const [key, stored] of index.range(range)) {
     const row = leadMs > 0 && stored.expiresAt > 0 ? { ...stored, expiresAt: stored.expiresAt - leadMs } : stored;
     if (hasExpired(row, now)) continue;
-    rows.push([key, row]);
-    for (const [, , length] of placesOf(row.value)) bytes += length;
+    rows.push({ key, row });
+    for (const place of placesOf(row.value)) bytes += lengthOf(place);
     if (rows.length < PAGE.keys && bytes < PAGE.bytes) continue;
     yield rows;
     rows = [];
