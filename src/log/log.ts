@@ -51,7 +51,7 @@ export interface ReadOptions {
 
 /** Options of `Log.read`. */
 export interface RecordReadOptions extends ReadOptions {
-  /** The most records to return. There are fewer only at the end of the log, or at `maxBytes`. Default: no limit. */
+  /** The most records to return. There are fewer only at the log's end, at `maxBytes`, or at 64 MiB of decompressed records. Default: no limit. */
   readonly maxRecords?: number;
 }
 
@@ -443,7 +443,8 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
    */
   readViews(offset: number, options?: ReadOptions): Promise<ReadViewsResult>;
   /**
-   * Reads decoded copies of the records below the high watermark, with long polling.
+   * Reads decoded copies of the records below the high watermark, with long polling. The keys and values of one read share their memory,
+   * so copy those that you keep for long.
    * @throws VarveError INVALID_ARGUMENT, OFFSET_OUT_OF_RANGE, CORRUPT_LOG for a damaged range, DISK_FAILED, CLOSED
    */
   read(offset: number, options?: RecordReadOptions): Promise<ReadResult>;

@@ -132,8 +132,8 @@ export class LogReader {
     for (let step = { ...options, maxBytes: Math.min(firstBytes, mostBytes) }; ; ) {
       const found = await this.#find(offset, step);
       const page = await this.#decode(found, offset, maxRecords);
-      if (page.records.length === maxRecords || step.maxBytes === mostBytes || page.nextOffset >= this.#limitOf(limit))
-        return page;
+      const isFull = page.records.length === maxRecords || page.nextOffset < found.result.nextOffset;
+      if (isFull || step.maxBytes === mostBytes || page.nextOffset >= this.#limitOf(limit)) return page;
       const takenBytes = found.result.views.reduce((sum, { length }) => sum + length, 0);
       const maxBytes = Math.min(FEW_RECORDS.growth * Math.max(step.maxBytes, takenBytes), mostBytes);
       step = { ...step, maxBytes, maxWaitMs: 0 };
