@@ -18,6 +18,8 @@ const MAX_PATH_LENGTH = 200;
 /** Shorter ASCII strings are copied faster in JavaScript than by a native call. */
 const SHORT_STRING_LENGTH = 32;
 const ITEM_PREFIX_BYTES = 4;
+/** As large as Node's own pool, so that a small result that is kept holds on to no more than any small Buffer does. */
+const PACK_SLAB_BYTES = 8192;
 const LONE_SURROGATE = /\p{Surrogate}/u;
 const BOM = 0xfeff;
 
@@ -58,10 +60,19 @@ export function unpackCopy(bytes: Buffer, start: number, end = bytes.length): un
   return copyingUnpackr.unpack(scratch, length);
 }
 
+/**
+ * The writer that all calls of `pack` share, since allocating an ArrayBuffer costs more than encoding a request. It is undefined while it is
+ * in use, because a getter of the value may call `pack` too.
+ */
+let idleWriter: ValueWriter | undefined;
+
 /** Encodes one value, as `ValueWriter.value` does. @throws VarveError INVALID_ARGUMENT */
 export function pack(value: unknown, name = 'value', isOwn = false): Buffer {
-  const writer = new ValueWriter(256);
+  const writer = idleWriter ?? new ValueWriter(PACK_SLAB_BYTES);
+  idleWriter = undefined;
   writer.value(value, name, isOwn);
+  // A writer that has grown for a large value is dropped with that value.
+  if (writer.length <= PACK_SLAB_BYTES / 2) idleWriter = writer;
   return writer.take();
 }
 

@@ -89,3 +89,26 @@ test.each([1, 3, 50, 1000])('length-prefixed items are reassembled from chunks o
   while (writer.length > 0) found.push(...reader.push(writer.take(chunkBytes)).map(unpack));
   expect(found).toEqual(values);
 });
+
+test('what pack has returned stays as it is, also if a getter packs, a value is refused or one is large', () => {
+  const inner: Buffer[] = [];
+  const withGetter = {
+    before: 'a',
+    get packs() {
+      return inner.push(pack('inner'));
+    },
+  };
+  const values = Array.from({ length: 300 }, (_, i) => 'x'.repeat(i % 50 === 0 ? 10_000 : i));
+  const packed = values.map((value) => {
+    expect(() => pack(['half', new Map()])).toThrow('Map');
+    expect(unpack(pack(withGetter))).toEqual({ before: 'a', packs: inner.length });
+    return pack(value);
+  });
+  expect(packed.map(unpack)).toEqual(values);
+  expect(new Set(inner.map(unpack))).toEqual(new Set(['inner']));
+});
+
+test('a small result of pack does not hold on to the memory of a large one', () => {
+  pack([Buffer.alloc(100_000), 1]);
+  expect(pack(1).buffer.byteLength).toBeLessThanOrEqual(8192);
+});
