@@ -339,7 +339,7 @@ export class ClusterClient {
     const askLeader = async (attempt: number): Promise<T> => {
       triedEpoch = this.#metadata.epochOf(topic, partition);
       if (triedEpoch < 0 || (attempt > 0 && !hasNewLeader)) await this.refresh(topic);
-      await this.topic(topic, partition);
+      if (!this.hasPartition(topic, partition)) await this.topic(topic, partition);
       triedEpoch = this.#metadata.epochOf(topic, partition);
       const leader = this.leaderOf(topic, partition);
       if (leader === 0) {

@@ -12,6 +12,7 @@ import type { Connection, Reply } from '../rpc/connection.js';
 import { checkPeer, dial } from '../rpc/dial.js';
 import { checkNodeBuild } from '../rpc/minimum-level.js';
 import type { Handshake } from '../rpc/handshake.js';
+import type { ReplyCallback } from '../rpc/pending-requests.js';
 import { FrameType } from '../rpc/protocol.js';
 import { clientTransport } from '../rpc/tls-transport.js';
 import type { TlsOptions } from '../rpc/tls-credentials.js';
@@ -170,12 +171,18 @@ export class NodeLink {
     return new Promise((resolve, reject) => {
       this.use((error, connection) => {
         if (connection === undefined) return reject(error);
-        connection.request(type, header, body, { timeoutMs }).then(resolve, (failure: VarveError) => {
+        const done: ReplyCallback = (failure, replyHeader, replyBody) => {
+          if (failure === undefined) return resolve({ header: replyHeader, body: replyBody });
+          reject(failure);
           // Keep a silent connection while other requests are in flight, since they may be long polls.
           const isDead = this.#stalls >= STALLS_MAX && connection.inFlight === 0;
           if (isDead && (failure.code === 'TIMEOUT' || failure.code === 'OUTCOME_UNKNOWN')) connection.destroy(failure);
-          reject(failure);
-        });
+        };
+        try {
+          connection.requestWith(type, header, body, timeoutMs, done);
+        } catch (tooLarge) {
+          reject(tooLarge);
+        }
       });
     });
   }

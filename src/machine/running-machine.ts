@@ -300,7 +300,9 @@ export class RunningMachine<Machine extends AnyStateMachine> {
   async query<T>(read: (machine: Machine) => T, options?: AbortOptions): Promise<T> {
     checkSignal(options?.signal);
     this.#checkRunning();
-    await this.applied(await abortable(this.#log.readIndex(), options?.signal), options);
+    const readIndex = await abortable(this.#log.readIndex(), options?.signal);
+    this.#checkRunning();
+    if (!this.#hasApplied(readIndex)) await this.applied(readIndex, options);
     return this.#state.isApplying ? this.inspect(read) : read(this.machine);
   }
 
@@ -317,7 +319,7 @@ export class RunningMachine<Machine extends AnyStateMachine> {
 
   /** Resolves when this replica has applied everything below `offset`. @throws VarveError MACHINE_FAILED, CLOSED */
   applied(offset: number, options?: AbortOptions): Promise<void> {
-    return this.#until(() => this.#isSettled && this.#state.next >= offset, options?.signal);
+    return this.#until(() => this.#hasApplied(offset), options?.signal);
   }
 
   /** Resolves when this replica has applied all that it knows to be committed, which may be nothing yet. */
@@ -396,6 +398,10 @@ export class RunningMachine<Machine extends AnyStateMachine> {
 
   get #isSettled(): boolean {
     return this.#isWhole && !this.#state.isApplying;
+  }
+
+  #hasApplied(offset: number): boolean {
+    return this.#isSettled && this.#state.next >= offset;
   }
 
   async #until(isMet: () => boolean, signal: AbortSignal | undefined): Promise<void> {

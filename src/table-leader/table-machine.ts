@@ -206,9 +206,9 @@ export class TableMachine extends TableState {
   /**
    * Answers a well-formed request. The bytes in the reply belong to the caller.
    * @param encode is called only if the request goes into the log
-   * @throws VarveError OUTCOME_UNKNOWN if it may have taken effect; after any other, it has not
+   * @throws VarveError OUTCOME_UNKNOWN if it may have taken effect; after any other, it has not. It may throw at once
    */
-  async respond(request: Request, encode: () => Buffer): Promise<Replies[keyof Replies]> {
+  respond(request: Request, encode: () => Buffer): Promise<Replies[keyof Replies]> {
     switch (request[0]) {
       case 'open': {
         const [, nonce] = request;
@@ -216,8 +216,7 @@ export class TableMachine extends TableState {
       }
       case 'end': {
         const [, id, nonce] = request;
-        await this.#running.endSession([id, nonce]);
-        return null;
+        return this.#running.endSession([id, nonce]).then(() => null);
       }
       case 'calls':
         return this.#calls(request, encode);
@@ -226,7 +225,7 @@ export class TableMachine extends TableState {
       case 'interrupt': {
         const [, group] = request;
         this.#watches.interrupt(group);
-        return null;
+        return Promise.resolve(null);
       }
       case 'read': {
         const [, pin, revision, read, asText] = request;
@@ -235,7 +234,7 @@ export class TableMachine extends TableState {
       case 'unpin': {
         const [, pins] = request;
         for (const pin of pins) this.pins.release(pin);
-        return null;
+        return Promise.resolve(null);
       }
       case 'fetch': {
         const [, piece] = request;
@@ -271,7 +270,7 @@ export class TableMachine extends TableState {
     const outcomes = await (session === null ? this.#read(request) : this.#submit(session, calls, encode()));
     if (outcomes === 'ended') return outcomes;
     const results = outcomes.map((outcome) => (typeof outcome === 'string' ? this.#refusal(outcome) : outcome));
-    return this.#withValues(results);
+    return await this.#withValues(results);
   }
 
   async #read(request: CallsRequest): Promise<Outcome[]> {

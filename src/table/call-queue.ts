@@ -246,11 +246,14 @@ export class CallQueue {
       const writer = this.#writer;
       writer.beginArray(request.length);
       writer.value('calls', 'request');
-      writer.value(tag, 'session');
+      writer.value(tag, 'session', true);
       writer.beginArray(calls.length);
-      const chunks = [writer.take(), ...prepared.map(({ call, bytes }) => bytes ?? this.prepare(call).bytes!)];
-      if (pins !== undefined) writer.value(pins, 'pins');
-      return Buffer.concat([...chunks, writer.take()]);
+      for (const { call, bytes } of prepared) {
+        if (bytes === undefined) writer.value(call, 'call', true);
+        else writer.bytes(bytes);
+      }
+      if (pins !== undefined) writer.value(pins, 'pins', true);
+      return writer.take();
     };
     const onFailure = ({ code }: VarveError): void => {
       // DISK_FAILED from a local store means that nothing was written, since it reports a failure during a write as OUTCOME_UNKNOWN.

@@ -218,10 +218,12 @@ async function openAsClient(name: string, options: LinkOptions, runtime?: Client
     const ask = async (link: NodeLink, knownId: string, leftMs: number): Promise<Buffer | undefined> => {
       // Either the metadata is stale, or another table has taken the name.
       if (knownId !== topicId && (await listTopics(cluster, [name]))[0]?.topicId !== topicId) return undefined;
-      return observed(
-        link.request(FrameType.MachineCall, header, attemptMsWithin(leftMs), [bytes]).then(responseBytes),
-        onFailure,
-      );
+      try {
+        return responseBytes(await link.request(FrameType.MachineCall, header, attemptMsWithin(leftMs), [bytes]));
+      } catch (error) {
+        onFailure?.(error as VarveError);
+        throw error;
+      }
     };
     const reply = await cluster.withLeader(name, 0, timeoutMs, ask, isOfSession(request));
     if (reply === undefined) throw new VarveError('UNKNOWN_TOPIC', `table "${name}" was deleted`);
@@ -268,17 +270,15 @@ function sender(
   const { requestTimeoutMs = DEFAULT_TIMEOUT_MS } = options;
   return (request, { encode = () => pack(request), onFailure, timeoutMs = requestTimeoutMs } = {}) => {
     const timedOut = (cause: VarveError): VarveError => timeoutError(`table "${name}"`, timeoutMs, cause);
-    return retryWithin(environment, { when, timeoutMs, timedOut }, (leftMs) =>
-      observed(attempt(request, encode, leftMs), onFailure),
-    ) as never;
+    return retryWithin(environment, { when, timeoutMs, timedOut }, async (leftMs) => {
+      try {
+        return await attempt(request, encode, leftMs);
+      } catch (error) {
+        onFailure?.(error as VarveError);
+        throw error;
+      }
+    }) as never;
   };
-}
-
-function observed<T>(attempt: Promise<T>, onFailure: SendOptions['onFailure']): Promise<T> {
-  return attempt.catch((error: VarveError) => {
-    onFailure?.(error);
-    throw error;
-  });
 }
 
 function checkPresence(name: string, exists: boolean, { createIfMissing, errorIfExists }: LinkOptions): void {

@@ -33,19 +33,21 @@ export type MachineCallHeader = [topic: string, index: number, topicId: string, 
 /** The reply to a MachineCall. A Buffer result is sent as the frame's body instead of in `result`. */
 export type MachineCallReplyHeader = [crc: number, result?: Exclude<MachineResult, Buffer>];
 
-const ARGUMENT_TYPES: ReadonlyMap<unknown, string> = new Map([
-  ['request', 'integer,integer,integer,integer'],
-  ['open', 'integer,integer,string'],
-  ['end', 'integer,integer'],
-  ['ask', ''],
-  ['table', ''],
+const isInteger: (value: unknown) => boolean = Number.isSafeInteger;
+const isString = (value: unknown): boolean => typeof value === 'string';
+const ARGUMENT_TESTS: ReadonlyMap<unknown, readonly ((value: unknown) => boolean)[]> = new Map([
+  ['request', [isInteger, isInteger, isInteger, isInteger]],
+  ['open', [isInteger, isInteger, isString]],
+  ['end', [isInteger, isInteger]],
+  ['ask', []],
+  ['table', []],
 ]);
 
 /**
  * Runs a call on a state machine. Calls take effect in order, and the bytes have been copied when this returns.
- * @throws VarveError as `RunningMachine.submit`
+ * @throws VarveError as `RunningMachine.submit`, perhaps at once
  */
-export async function callMachine(
+export function callMachine(
   running: RunningMachine<AnyStateMachine>,
   operation: MachineOperation,
   bytes: Buffer,
@@ -62,13 +64,14 @@ export async function callMachine(
     case 'open':
       return running.openSession(fields as SessionOwner);
     case 'end':
-      await running.endSession(fields as SessionKey);
-      return null;
-    case 'ask': {
-      const question = Buffer.from(bytes);
-      return running.query((machine) => answer(machine, question));
-    }
+      return running.endSession(fields as SessionKey).then(() => null);
+    case 'ask':
+      return ask(running, Buffer.from(bytes));
   }
+}
+
+async function ask(running: RunningMachine<AnyStateMachine>, question: Buffer): Promise<Buffer> {
+  return await running.query((machine) => answer(machine, question));
 }
 
 /** Runs a read-only query. The machine's `answer` changes no state, so an exception fails only this call. */
@@ -97,15 +100,15 @@ export function encodeQuestion(question: unknown): Buffer {
 export function machineCallHeader(bytes: Buffer, body: Buffer): MachineCallHeader {
   const header = unpackHeader(bytes);
   const [topic, index, topicId, crc, operation] = header;
-  const [name, ...fields]: unknown[] = Array.isArray(operation) ? operation : [];
   const malformed = (): VarveError => new VarveError('PROTOCOL_ERROR', 'malformed machine call');
-  if (typesOf([topic, index, topicId]) !== 'string,integer,string' || typesOf(fields) !== ARGUMENT_TYPES.get(name))
-    throw malformed();
+  if (!isString(topic) || !isInteger(index) || !isString(topicId) || !isOperation(operation)) throw malformed();
   if (crc !== crcOf(body)) throw new VarveError('CONNECTION_LOST', 'a machine call was corrupted in transit');
-  if (name === 'request' && !isRequest(body)) throw malformed();
+  if (operation[0] === 'request' && !isRequest(body)) throw malformed();
   return header as MachineCallHeader;
 }
 
-function typesOf(values: readonly unknown[]): string {
-  return values.map((value) => (Number.isSafeInteger(value) ? 'integer' : typeof value)).join();
+function isOperation(operation: unknown): operation is MachineOperation {
+  if (!Array.isArray(operation)) return false;
+  const tests = ARGUMENT_TESTS.get(operation[0]);
+  return tests?.length === operation.length - 1 && tests.every((test, i) => test(operation[i + 1]));
 }

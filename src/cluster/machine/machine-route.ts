@@ -82,7 +82,7 @@ export class MachineRoute implements BatchTarget {
 
   /** Makes one attempt at a call, on whichever node is the leader. */
   async call(operation: MachineOperation, bytes: Buffer = NO_BYTES, leftMs = TIMEOUT_MS): Promise<MachineResult> {
-    if (!this.#forwarded.isRemote) return this.callHere(operation, bytes);
+    if (!this.#forwarded.isRemote) return await this.callHere(operation, bytes);
     const { topic, index, topicId } = this.partition;
     const request: MachineCallHeader = [topic, index, topicId, crcOf(bytes), operation];
     const limitMs = Math.min(TIMEOUT_MS, attemptMsWithin(leftMs));
@@ -93,13 +93,13 @@ export class MachineRoute implements BatchTarget {
     return result === undefined ? body : result;
   }
 
-  /** @throws VarveError NOT_LEADER unless this node leads and its machine runs; MACHINE_FAILED if it runs nowhere */
-  async callHere(operation: MachineOperation, bytes: Buffer, authorize?: Authorize): Promise<MachineResult> {
+  /** @throws VarveError, perhaps at once: NOT_LEADER unless this node leads and its machine runs; MACHINE_FAILED if it runs nowhere */
+  callHere(operation: MachineOperation, bytes: Buffer, authorize?: Authorize): Promise<MachineResult> {
     const { plane, machines } = this.#options;
     const { replica, topicId } = this.partition;
     if (!replica.isLeader) throw replica.notLeader();
     const running = machines.of(replica);
-    if (running === undefined) throw await machines.refusal(replica);
+    if (running === undefined) return machines.refusal(replica).then((refusal) => Promise.reject(refusal));
     // A configured topic is served before the controller has registered it. Refuse calls until then, since only the controller's
     // record tells every node that the topic holds a machine.
     if (plane.controller.state.topicOf(topicId)?.settings['machine'] === undefined) {

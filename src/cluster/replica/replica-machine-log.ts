@@ -69,7 +69,7 @@ export class ReplicaMachineLog implements MachineLog {
     return baseOffset;
   }
 
-  async readIndex(): Promise<number> {
+  readIndex(): Promise<number> {
     return this.#replica.readIndex();
   }
 

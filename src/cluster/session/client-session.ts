@@ -332,10 +332,14 @@ export class ClientSession {
       if (answered !== undefined) {
         this.#waitingRequests++;
         this.#waitingBytes += bytes;
-        answered.catch(fail).finally(() => {
+        const end = (): void => {
           this.#waitingRequests--;
           this.#waitingBytes -= bytes;
           onAnswered();
+        };
+        answered.then(end, (error: unknown) => {
+          end();
+          fail(error);
         });
         return;
       }
