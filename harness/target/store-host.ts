@@ -40,6 +40,9 @@ export interface StoreTask extends StoreContext {
 
 type StoreModule = Partial<WorkloadTarget & (KeyValueTarget | KeyValueCommandTarget)>;
 
+// A host that is started in advance gets its module as an argument, and loads that while it has no task yet.
+if (process.argv[2] !== undefined) await import(process.argv.pop()!);
+
 const {
   file,
   role,

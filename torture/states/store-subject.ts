@@ -1,16 +1,14 @@
 /** A store under test: its workload runs under strace, and its check on an image. The ledger has an entry for each promise. */
 import { createHash } from 'node:crypto';
-import { once } from 'node:events';
-import { closeSync, existsSync, mkdirSync, openSync, readFileSync, realpathSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, realpathSync, writeFileSync } from 'node:fs';
 import { basename, dirname, isAbsolute, join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { type HostNote, NOTE_PREFIX } from '../../harness/target/host-notes.js';
 import { type KeyValueLoad, SHORTEST_LOAD } from '../../harness/target/key-value.js';
 import type { Cleanup } from '../../harness/cleanup.js';
 import { compiled } from '../../harness/package-root.js';
-import { marked, newMark, signalFamily, signalProcess } from '../../harness/process-family.js';
+import { signalProcess } from '../../harness/process-family.js';
 import { findProgram } from '../../harness/programs.js';
-import { logTail } from '../../harness/server-process.js';
 import type { StoreRole, StoreTask } from '../../harness/target/store-host.js';
 import { VarveError } from '../../src/errors/errors.js';
 import { shellWord } from '../../src/input/terminal-text.js';
@@ -25,6 +23,7 @@ import { parseCalls, pathOf, type SystemCall, TICK_MS } from '../trace/system-ca
 import type { Operation } from '../trace/traced-disk.js';
 import { Tracer } from '../trace/tracer.js';
 import { unreached, writingFunctionsOf } from '../trace/writing-functions.js';
+import { type Launch, type Launched, Launcher, POLL_MS } from './launcher.js';
 import { type Debt, graceOf, Ledger, lineOf, NO_DEBT } from './ledger.js';
 import { PromisePipe } from './promise-pipe.js';
 import { shapeOf } from './sites.js';
@@ -35,7 +34,6 @@ import type { Symptom } from './verdict.js';
 export const PROMISES_MAX = 1000;
 /** The promise of a command that prints nothing, and has exited with 0. */
 export const CLEAN_EXIT = 'exit 0';
-const POLL_MS = 5;
 /** Slows a workload down, so that a kill comes soon after the chosen promise. */
 const PROMISE_HOLD_MS = 10;
 
@@ -75,8 +73,11 @@ export class StoreSubject implements Subject {
   readonly #plain: PlainPlace | undefined;
   /** Whether the latest recording has failed, and was denied io_uring or Linux AIO. */
   #hasFailedDenied = false;
-  readonly #cleanup: Cleanup;
-  readonly #mark = newMark();
+  /** The launcher of the latest process, and that of the spare. */
+  #launcher: Launcher;
+  #spareLauncher: Launcher;
+  /** The host of the next check. Starting Node.js and loading the module take half of a check's time, so it does that in advance. */
+  #spare: (Launched & Pick<Launch, 'hasRebooted'>) | undefined;
   readonly #root: string;
   readonly #cwd: string;
   readonly #said: PromisePipe;
@@ -87,7 +88,6 @@ export class StoreSubject implements Subject {
     this.plan = plan;
     this.folder = realpathSync(folder);
     this.seed = seed;
-    this.#cleanup = cleanup;
     this.#plain = plain;
     if (plain) this.isSilent = true;
     this.#root = plain?.root ?? join(this.folder, 'data');
@@ -95,7 +95,8 @@ export class StoreSubject implements Subject {
     this.#said = new PromisePipe(join(this.folder, 'said'));
     cleanup.atEnd(() => this.#said.close());
     if (!plain) mkdirSync(this.#root, 0o700);
-    cleanup.atEnd(() => signalFamily('SIGKILL', this.#mark));
+    this.#launcher = new Launcher(join(this.folder, 'process-1'), this.#cwd, this.#said.path, cleanup);
+    this.#spareLauncher = new Launcher(join(this.folder, 'process-2'), this.#cwd, this.#said.path, cleanup);
   }
 
   /** @throws VarveError INVALID_CONFIG */
@@ -335,7 +336,7 @@ ${`${quote(reboot)} "$@"`.trim()} ${quote(words)} <"$image/input" 3>/dev/null 4>
       throw this.mistake(
         `it has removed ${this.#seenAs}, or put a link in its path, but may only change what is inside`,
       );
-    const child = this.#spawn(role, job);
+    const { child, exit } = await this.#start(role, job);
     tracer?.follow(() => child.pid);
     let sinceMs = performance.now();
     let end: 'enough' | 'hangs' | undefined;
@@ -350,11 +351,11 @@ ${`${quote(reboot)} "$@"`.trim()} ${quote(words)} <"$image/input" 3>/dev/null 4>
       if (performance.now() - sinceMs > limitMs || tracer?.isTooLarge) end ??= 'hangs';
       if (end) signalProcess(-child.pid!, 'SIGKILL');
     }, POLL_MS);
-    const [code, signal] = await once(child, 'exit').finally(() => {
+    const [code, signal] = await exit.finally(() => {
       clearInterval(timer);
       tracer?.stop();
     });
-    while (signalFamily('SIGKILL', this.#mark).length > 0) await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+    await this.#launcher.endFamily();
     while (this.#said.read());
     // A function of the module may end its own process. A key-value store that does so has cut the workload or the check short.
     const hasFinished = code === 0 && (this.plan.store![role] !== undefined || this.#hasNoted('finished'));
@@ -369,21 +370,16 @@ ${`${quote(reboot)} "$@"`.trim()} ${quote(words)} <"$image/input" 3>/dev/null 4>
     return this.#symptomOf(role, end === 'hangs' ? undefined : (signal ?? `code ${code}`));
   }
 
-  /** The steps and notes of the last process. */
-  #steps(): string[] {
-    return readFileSync(join(this.folder, 'steps'), 'utf8').trim().split('\n');
-  }
-
   #hasNoted(note: HostNote): boolean {
-    return this.#steps().includes(NOTE_PREFIX + note);
+    return this.#launcher.linesOf('steps').includes(NOTE_PREFIX + note);
   }
 
   /** @param exit how the process ended; undefined if it hung */
   #symptomOf(role: StoreRole, exit: string | undefined): Symptom {
-    const log = logTail(join(this.folder, 'log'));
+    const log = this.#launcher.logTail;
     const told = (headline: string): string => [headline, ...(log === '' ? [] : quoted(log))].join('\n');
     const name = role === 'prepare' ? role : `the ${this.#plain && role === 'workload' ? 'command' : role}`;
-    const step = this.#steps().findLast((line) => !line.startsWith(NOTE_PREFIX));
+    const step = this.#launcher.linesOf('steps').findLast((line) => !line.startsWith(NOTE_PREFIX));
     if (exit === undefined) {
       return {
         kind: 'liveness',
@@ -393,7 +389,7 @@ ${`${quote(reboot)} "$@"`.trim()} ${quote(words)} <"$image/input" 3>/dev/null 4>
       };
     }
     if (role !== 'check') return { kind: 'crash', message: told(`${name} fails (${exit})`) };
-    const [headline, ...more] = readFileSync(join(this.folder, 'complaint'), 'utf8').trim().split('\n');
+    const [headline, ...more] = this.#launcher.linesOf('complaint');
     if (headline) return { kind: 'correctness', message: [headline, ...more.flatMap(quoted)].join('\n'), isLoss: true };
     if (Array.isArray(this.plan.store!.check))
       return { kind: 'correctness', message: told(`the check fails (${exit})`), isLoss: true };
@@ -426,32 +422,44 @@ ${`${quote(reboot)} "$@"`.trim()} ${quote(words)} <"$image/input" 3>/dev/null 4>
     return { words: [process.execPath, compiled('harness/target/store-host.js')], input: JSON.stringify(task) };
   }
 
-  #spawn(role: StoreRole, job: Job): ReturnType<Cleanup['spawn']> {
+  async #start(role: StoreRole, job: Job): Promise<Launched> {
     const { scene, tracer, wrapper = tracer?.command ?? [], nodeOption } = job;
-    const command = this.#commandOf(role, job);
-    writeFileSync(join(this.folder, 'input'), command.input);
-    const input = openSync(join(this.folder, 'input'), 'r');
-    const log = openSync(join(this.folder, 'log'), 'w');
+    const { words, input } = this.#commandOf(role, job);
+    const isHost = !Array.isArray(this.plan.store![role]);
+    const launch: Launch = {
+      prefix: [
+        // Python's caches of bytecode are not the command's data.
+        this.#plain ? 'PYTHONDONTWRITEBYTECODE=1' : 'PYTHONUNBUFFERED=1',
+        ...(nodeOption ? [`NODE_OPTIONS=${process.env['NODE_OPTIONS'] ?? ''} ${nodeOption}`] : []),
+        ...(this.#plain?.prefix ?? []),
+      ],
+      words: [...wrapper, ...words],
+      hasRebooted: scene?.hasRebooted === true,
+      input,
+      promises: isHost ? 'host' : role === 'workload' && !this.#plain ? 'stdout' : 'none',
+    };
     this.#said.clear();
-    const said = openSync(this.#said.path, 'w');
-    const complaint = openSync(join(this.folder, 'complaint'), 'w');
-    const steps = openSync(join(this.folder, 'steps'), 'w');
-    const words = [
-      // Python's caches of bytecode are not the command's data.
-      this.#plain ? 'PYTHONDONTWRITEBYTECODE=1' : 'PYTHONUNBUFFERED=1',
-      ...(nodeOption ? [`NODE_OPTIONS=${process.env['NODE_OPTIONS'] ?? ''} ${nodeOption}`] : []),
-      ...(this.#plain?.prefix ?? []),
-      ...(scene?.hasRebooted ? rebootCommand(this.folder) : []),
-      ...wrapper,
-      ...command.words,
-    ];
-    const line: [string, string[]] = this.#mark === undefined ? ['env', words] : marked(this.#mark, 'env', words);
-    const stdio = Array.isArray(this.plan.store![role])
-      ? [input, role === 'workload' && !this.#plain ? said : log, log]
-      : [input, log, log, said, complaint, steps];
-    const child = this.#cleanup.spawn(...line, { cwd: this.#cwd, detached: true, stdio });
-    for (const fd of [input, log, said, complaint, steps]) closeSync(fd);
-    return child;
+    const isOrdinaryCheck = role === 'check' && isHost && wrapper.length === 0 && !nodeOption;
+    return isOrdinaryCheck ? this.#startCheck(launch) : this.#launcher.start(launch);
+  }
+
+  /** Gives the check to the spare if that fits, and starts the next spare. */
+  async #startCheck(launch: Launch): Promise<Launched> {
+    const { hasRebooted, words } = launch;
+    const spare = this.#spare;
+    const fits = spare?.hasRebooted === hasRebooted;
+    if (fits) {
+      [this.#launcher, this.#spareLauncher] = [this.#spareLauncher, this.#launcher];
+      spare.child.stdin!.end(launch.input);
+    } else if (spare) {
+      signalProcess(-spare.child.pid!, 'SIGKILL');
+      await spare.exit;
+      await this.#spareLauncher.endFamily();
+    }
+    const started = fits ? spare : this.#launcher.start(launch);
+    const inAdvance = { ...launch, words: [...words, pathToFileURL(this.plan.file).href], input: undefined };
+    this.#spare = { ...this.#spareLauncher.start(inAdvance), hasRebooted };
+    return started;
   }
 
   mistake(message: string): VarveError {

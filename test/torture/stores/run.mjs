@@ -112,6 +112,8 @@ execFileSync(
   ['install', '--silent', '--no-audit', '--prefer-offline', '--ignore-scripts', '--prefix', cwd, ...LIBRARIES],
   { stdio: 'inherit' },
 );
+// Only npm needs further certificates. Reading them takes a tenth of a second at each start of Node.js.
+delete process.env.NODE_EXTRA_CA_CERTS;
 const program = join(installVarve('varve'), 'dist/src/cli/main.js');
 installVarve('mutant', (path) => {
   const writeback = join(path, 'dist/src/log/segments/segment-writeback.js');

@@ -1,8 +1,9 @@
 // `varve torture --target` on stores: a workload and a check, or a key-value store. run.mjs tries real ones.
 import { spawnSync } from 'node:child_process';
-import { writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
+import { processStat } from '../../../harness/process-cost.js';
 import { findProgram } from '../../../harness/programs.js';
 import type { TargetOptions } from '../../../torture/main.js';
 import { StoreSubject } from '../../../torture/states/store-subject.js';
@@ -204,4 +205,21 @@ test('the reduction of a failing state ends at the first restart that hangs', as
   const file = scripts('touch a b c e; sync .; for name in a b c e; do echo 1 >>$name; done; echo a');
   expect(await verdictOf(file)).toMatch(/FAILED \(correctness\).*a smaller loss may suffice/s);
   expect(hangs).toBe(1);
+});
+
+test('no check that was started in advance is left running', async () => {
+  const file = moduleOf(`import fs from 'node:fs';
+    if (process.argv[1].endsWith('store-host.js')) fs.appendFileSync(new URL('pids', import.meta.url), process.pid + '\\n');
+    export default {
+      prepare: ({ data }) => fs.writeFileSync(data + '/log', ''),
+      workload({ data, promise }) { for (const i of [1, 2, 3]) { fs.appendFileSync(data + '/log', 'a', { flush: true }); promise(i); } },
+      check: ({ data, promised }) => fs.statSync(data + '/log').size >= promised.length,
+    };`);
+  expect(await verdictOf(file, { states: 3 })).toBe('passed');
+  const pids = readFileSync(join(dirname(file), 'pids'), 'utf8')
+    .trim()
+    .split('\n')
+    .map(Number);
+  expect(pids.length).toBeGreaterThan(3);
+  await expect.poll(() => pids.filter((pid) => processStat(pid)?.hasExited === false)).toEqual([]);
 });
