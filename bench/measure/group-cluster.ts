@@ -17,19 +17,16 @@ export class GroupCluster {
   readonly groups: number;
   readonly nodes: readonly ServerProcess[];
   readonly brokers: readonly string[];
-  /** Each node's address of the listener that `start` was asked for. */
-  readonly listeners: readonly string[];
 
-  private constructor(groups: number, { nodes, brokers, listeners }: LaunchedCluster) {
-    this.listeners = listeners;
+  private constructor(groups: number, { nodes, brokers }: LaunchedCluster) {
     this.groups = groups;
     this.nodes = nodes;
     this.brokers = brokers;
   }
 
-  static async start(groups: number, workspace: Workspace, listener?: string): Promise<GroupCluster> {
+  static async start(groups: number, workspace: Workspace): Promise<GroupCluster> {
     const flags = ['--topic', `${TOPIC}:partitions=${groups}`, '--balance-after-ms', `${BALANCE_AFTER_MS}`];
-    return new GroupCluster(groups, await launchCluster({ ...workspace, flags, listener }));
+    return new GroupCluster(groups, await launchCluster({ ...workspace, flags }));
   }
 
   /** Resolves when the last election of each partition was won by a node that is up. */
