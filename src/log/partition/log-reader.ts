@@ -60,6 +60,17 @@ export interface ReadableLog {
   checkOpen(): void;
 }
 
+/** A read's options, with their defaults. */
+interface Search {
+  maxBytes: number;
+  maxWaitMs: number;
+  readonly minBytes: number;
+  readonly limit: 'committed' | 'stable';
+  readonly signal: AbortSignal | undefined;
+  /** @see SegmentFile.view */
+  readonly mayCopy: boolean;
+}
+
 interface Waiter {
   readonly offset: number;
   readonly maxBytes: number;
@@ -119,24 +130,25 @@ export class LogReader {
 
   async readViews(offset: number, options: ReadOptions = NO_OPTIONS): Promise<ReadViewsResult> {
     this.#checkRead(offset, options, READ_OPTION_NAMES);
-    return (await this.#find(offset, options)).result;
+    return (await this.#find(offset, searchOf(options, false))).result;
   }
 
   async read(offset: number, options: RecordReadOptions = NO_OPTIONS): Promise<ReadResult> {
     this.#checkRead(offset, options, RECORD_OPTION_NAMES);
-    const { maxRecords, maxBytes: mostBytes = DEFAULT_MAX_BYTES, minBytes = 0, isolation } = options;
-    if (maxRecords === undefined) return this.#decode(await this.#find(offset, options), offset, Infinity);
+    const { maxRecords } = options;
+    const search = searchOf(options, true);
+    if (maxRecords === undefined) return this.#decode(await this.#find(offset, search), offset, Infinity);
     checkInteger('maxRecords', maxRecords, 1);
-    const limit = isolation === 'read_committed' ? 'stable' : 'committed';
-    const firstBytes = Math.max(minBytes, 1 + (maxRecords - 1) * FEW_RECORDS.bytes);
-    for (let step = { ...options, maxBytes: Math.min(firstBytes, mostBytes) }; ; ) {
-      const found = await this.#find(offset, step);
+    const mostBytes = search.maxBytes;
+    search.maxBytes = Math.min(Math.max(search.minBytes, 1 + (maxRecords - 1) * FEW_RECORDS.bytes), mostBytes);
+    for (;;) {
+      const found = await this.#find(offset, search);
       const page = await this.#decode(found, offset, maxRecords);
       const isFull = page.records.length === maxRecords || page.nextOffset < found.result.nextOffset;
-      if (isFull || step.maxBytes === mostBytes || page.nextOffset >= this.#limitOf(limit)) return page;
+      if (isFull || search.maxBytes === mostBytes || page.nextOffset >= this.#limitOf(search.limit)) return page;
       const takenBytes = found.result.views.reduce((sum, { length }) => sum + length, 0);
-      const maxBytes = Math.min(FEW_RECORDS.growth * Math.max(step.maxBytes, takenBytes), mostBytes);
-      step = { ...step, maxBytes, maxWaitMs: 0 };
+      search.maxBytes = Math.min(FEW_RECORDS.growth * Math.max(search.maxBytes, takenBytes), mostBytes);
+      search.maxWaitMs = 0;
     }
   }
 
@@ -319,9 +331,12 @@ export class LogReader {
     checkSignal(options.signal);
   }
 
-  async #find(offset: number, options: ReadOptions): Promise<FoundViews> {
-    if (options.isolation !== 'read_committed') return this.#poll(offset, options, 'committed');
-    const { result, files } = await this.#poll(offset, options, 'stable');
+  #find(offset: number, search: Search): Promise<FoundViews> {
+    return search.limit === 'stable' ? this.#pollWithAborted(offset, search) : this.#poll(offset, search);
+  }
+
+  async #pollWithAborted(offset: number, search: Search): Promise<FoundViews> {
+    const { result, files } = await this.#poll(offset, search);
     const [first] = result.views;
     if (first === undefined) return { result: { ...result, abortedTransactions: [] }, files };
     const aborted = await this.#log.abortedBetween(baseOffsetAt(first, 0), result.nextOffset);
@@ -335,16 +350,13 @@ export class LogReader {
     return { result: { ...result, abortedTransactions }, files };
   }
 
-  async #poll(offset: number, options: ReadOptions, limit: ReadLimit): Promise<FoundViews> {
-    const maxBytes = options.maxBytes ?? DEFAULT_MAX_BYTES;
-    const maxWaitMs = options.maxWaitMs ?? 0;
-    const minBytes = Math.min(options.minBytes ?? (maxWaitMs > 0 ? 1 : 0), maxBytes);
+  async #poll(offset: number, { maxBytes, minBytes, maxWaitMs, limit, signal, mayCopy }: Search): Promise<FoundViews> {
     const cold = this.warm(offset, maxBytes, limit);
     if (cold !== undefined) {
       await cold;
       this.#log.checkOpen();
     }
-    const result = this.viewsFrom(offset, maxBytes, limit, false);
+    const result = this.viewsFrom(offset, maxBytes, limit, mayCopy);
     if (maxWaitMs <= 0 || this.#enough(result, minBytes, limit)) return this.#found(result);
     let waiter: Waiter;
     const found = new Promise<FoundViews>((resolve, reject) => {
@@ -352,7 +364,7 @@ export class LogReader {
       waiter.timer = this.#environment.after(Math.min(maxWaitMs, MAX_TIMER_MS), () => this.#answer(waiter));
       this.#waiters.push(waiter);
     });
-    return abortable(found, options.signal, () => this.#remove(waiter));
+    return abortable(found, signal, () => this.#remove(waiter));
   }
 
   /** The error to report for one in decoding the batch at `offset`. If a page was unreadable, throws that error instead. */
@@ -401,6 +413,13 @@ export class LogReader {
 
 const READ_OPTION_NAMES: readonly (keyof ReadOptions)[] = ['maxBytes', 'minBytes', 'maxWaitMs', 'isolation', 'signal'];
 const RECORD_OPTION_NAMES: readonly (keyof RecordReadOptions)[] = [...READ_OPTION_NAMES, 'maxRecords'];
+
+function searchOf(options: ReadOptions, mayCopy: boolean): Search {
+  const { maxBytes = DEFAULT_MAX_BYTES, maxWaitMs = 0, isolation, signal } = options;
+  const minBytes = Math.min(options.minBytes ?? (maxWaitMs > 0 ? 1 : 0), maxBytes);
+  const limit = isolation === 'read_committed' ? 'stable' : 'committed';
+  return { maxBytes, maxWaitMs, minBytes, limit, signal, mayCopy };
+}
 
 /** Checks only an offset's type, not its range. @throws VarveError INVALID_ARGUMENT */
 export function checkOffset(offset: unknown, name: string): void {

@@ -563,7 +563,7 @@ export class PartitionLog implements Log, CommitTarget {
 
   async read(offset: number, options?: RecordReadOptions): Promise<ReadResult> {
     this.checkOpen();
-    return this.#reader.read(offset, options);
+    return await this.#reader.read(offset, options);
   }
 
   async offsetForTimestamp(
