@@ -254,7 +254,9 @@ export class WatchGroups {
     }
     group.watches.set(id, watch);
     this.memoryBytes += MEMORY.bytes + prefix.length;
-    this.#setBehind(watch, cursor);
+    const [seen, steps] = cursor;
+    if (seen === this.#state.revision && steps === 0) this.#setIdle(watch);
+    else this.#setBehind(watch, cursor);
   }
 
   /** Forgets the watches. @returns their ids */

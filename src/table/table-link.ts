@@ -213,7 +213,7 @@ async function openAsClient(name: string, options: LinkOptions, runtime?: Client
     request,
     { encode, onFailure, timeoutMs = resolved.requestTimeoutMs } = {},
   ) => {
-    const bytes = encode?.() ?? pack(request);
+    const bytes = encode?.() ?? packRequest(request);
     const header: MachineCallHeader = [name, 0, topicId, crcOf(bytes), ['table']];
     const ask = async (link: NodeLink, knownId: string, leftMs: number): Promise<Buffer | undefined> => {
       // Either the metadata is stale, or another table has taken the name.
@@ -230,6 +230,10 @@ async function openAsClient(name: string, options: LinkOptions, runtime?: Client
     return unpack(reply) as never;
   };
   return { name, environment: cluster.environment, send, close: async () => cluster.close() };
+}
+
+function packRequest(request: Request): Buffer {
+  return pack(request, 'request', true);
 }
 
 /** Only writes have a session. */
@@ -268,7 +272,7 @@ function sender(
   // A write that waited for a full disk would hold back the deletions after it.
   const when = ({ code }: VarveError): boolean => REPEATABLE.has(code) && code !== 'DISK_FULL' && mayRecover();
   const { requestTimeoutMs = DEFAULT_TIMEOUT_MS } = options;
-  return (request, { encode = () => pack(request), onFailure, timeoutMs = requestTimeoutMs } = {}) => {
+  return (request, { encode = () => packRequest(request), onFailure, timeoutMs = requestTimeoutMs } = {}) => {
     const timedOut = (cause: VarveError): VarveError => timeoutError(`table "${name}"`, timeoutMs, cause);
     return retryWithin(environment, { when, timeoutMs, timedOut }, async (leftMs) => {
       try {
