@@ -19,3 +19,17 @@ export function simulate(
   const optionsOf = (id: number) => ({ ...QUIET, ...(typeof options === 'function' ? options(id) : options) });
   return SimulatedCluster.run(1, upgraded, optionsOf, { size, limitMs });
 }
+
+/** How often node 1 has synced its journal. */
+export function syncsOf(cluster: SimulatedCluster): number {
+  return cluster.sim(1).node.status().journal.syncs;
+}
+
+/** Cuts the power of node 1, which loses all that is not synced, and resolves when its queues are open again. */
+export async function cutPower(cluster: SimulatedCluster): Promise<void> {
+  const sim = cluster.sim(1);
+  sim.cutPower(() => 0, false);
+  sim.powerOn();
+  sim.start();
+  await cluster.until(() => cluster.engine(1));
+}

@@ -100,7 +100,7 @@ export interface Queues {
   ): Promise<ListedMessage[]>;
   /**
    * Moves the ready messages of a dead-letter queue back to the queues that they came from, or to the queue `to`, with new attempts. With
-   * `id`, it reads the queue, and moves only the messages with that id, up to 256.
+   * `id`, it reads the queue, and moves only the messages with that id, up to 1,024.
    * @returns how many it has moved, at most `limit`
    */
   redrive(

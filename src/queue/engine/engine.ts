@@ -85,7 +85,6 @@ const LIMIT_BYTES_PER_DRAINER = 64 * 1024;
 /** How long closing waits to end the sessions, which would otherwise expire. */
 const CLOSE_MS = 2000;
 const TICKET = integer(0);
-const ZERO_COPY: TakeOptions = { zeroCopy: true };
 
 type Taken = { readonly delivery: Delivery; readonly ready: number };
 
@@ -457,11 +456,6 @@ export class Engine implements QueueEngine {
     idOf(queue);
     checkFields('browse options', options, { zeroCopy: BOOLEAN });
     for await (const [message] of this.reader.browse(queue, true, options.zeroCopy === true)) yield message;
-  }
-
-  /** For operators: takes this ready message, unless it is gone or a consumer has its group. */
-  async take(queue: Queue, place: Place): Promise<Delivery | undefined> {
-    return (await this.#get(queue, ZERO_COPY, place))?.delivery;
   }
 
   async deposit(queue: Queue, message: Message): Promise<number> {

@@ -8,10 +8,11 @@ import { VarveError } from '../../main.js';
 import { encodeMessage } from '../contract/message-format.js';
 import type { Message, Queue } from '../contract/types.js';
 import type { Engine } from './engine.js';
+import { TakenMessages } from './taken-messages.js';
 import type { Place } from '../shard/shard-commands.js';
 
 const REFUSALS = ['NOT_AUTHORIZED', 'UNKNOWN_QUEUE', 'INVALID_ARGUMENT', 'BATCH_TOO_LARGE', 'TRANSACTION_ABORTED'];
-const HEAD_MESSAGES = 256;
+const HEAD_MESSAGES = 1024;
 const NO_BODY = Buffer.alloc(0);
 
 export interface Candidate {
@@ -95,36 +96,32 @@ export class Redrive {
     return candidates.slice(0, firstOver);
   }
 
-  /** Moves messages to one target, in several rounds if they share a group, which is handed out one at a time. */
   async #moveTo(target: Queue, candidates: readonly Candidate[]): Promise<void> {
+    if (candidates.length === 0) return;
     const { maxDeliveries = Infinity } = this.#engine.settingsInForce(await this.#engine.withRevision(this.#source));
-    for (let rest = candidates; rest.length > 0; ) {
-      const groups = new Set<string>();
-      const round = new Set(
-        rest.filter(({ message: { group } }) => group === undefined || (!groups.has(group) && groups.add(group))),
-      );
-      rest = rest.filter((each) => !round.has(each));
-      const isLast = [...round].some(({ redeliveries }) => redeliveries + 1 >= maxDeliveries);
-      await (isLast ? this.#copyAndTake(target, [...round]) : this.#takeAndCopy(target, [...round]));
-    }
+    const isLast = candidates.some(({ redeliveries }) => redeliveries + 1 >= maxDeliveries);
+    await (isLast ? this.#copyAndTake(target, candidates) : this.#takeAndCopy(target, candidates));
+  }
+
+  #take(candidates: readonly Candidate[]): Promise<TakenMessages> {
+    const places = candidates.map(({ key }) => key);
+    return TakenMessages.take(this.#engine.shards.of(this.#source), this.#source, places);
   }
 
   /** Takes the messages before copying them, which keeps consumers and other redrives from getting them too. */
   async #takeAndCopy(target: Queue, candidates: readonly Candidate[]): Promise<void> {
-    const takes = await Promise.allSettled(candidates.map(({ key }) => this.#engine.take(this.#source, key)));
-    const deliveries = takes.map((take) => (take.status === 'fulfilled' ? take.value : undefined));
-    const held = deliveries.filter((each) => each !== undefined);
-    const taken = candidates.filter((_, i) => deliveries[i] !== undefined);
+    const taken = await this.#take(candidates).catch((error: unknown) => this.#skipIfRefused(candidates, error));
+    if (taken === undefined) return;
+    const held = candidates.filter((_, i) => taken.has(i));
+    this.skip(candidates.filter((_, i) => !taken.has(i)));
     try {
-      for (const take of takes) if (take.status === 'rejected') throw take.reason;
-      this.skip(candidates.filter((_, i) => deliveries[i] === undefined));
-      await this.#copy(target, taken);
-      await Promise.all(held.map((delivery) => delivery.ack()));
-      this.moved += held.length;
+      await this.#copy(target, held);
     } catch (error) {
-      await Promise.all(held.map((delivery) => delivery.requeue()));
-      this.#skipIfRefused(taken, error);
+      await taken.settle('unseen');
+      return this.#skipIfRefused(held, error);
     }
+    await taken.settle('ack');
+    this.moved += held.length;
   }
 
   /** Copies before taking. Used for a message's last allowed delivery, which the queue would drop if it timed out or this node failed. */
@@ -134,11 +131,9 @@ export class Redrive {
     } catch (error) {
       return this.#skipIfRefused(candidates, error);
     }
-    const removed = await Promise.all(
-      candidates.map(async ({ key }) => (await this.#engine.take(this.#source, key))?.ack()),
-    );
+    const removed = await (await this.#take(candidates)).settle('ack');
     this.moved += candidates.length;
-    this.kept += removed.filter((isRemoved) => !isRemoved).length;
+    this.kept += candidates.length - removed;
   }
 
   /**

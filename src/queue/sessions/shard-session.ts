@@ -374,6 +374,11 @@ export class ShardSession {
     return this.#lastReceiver;
   }
 
+  /** An id for a caller of `get` that has read its messages already, so that the feed passes their deliveries by. */
+  newHolder(): number {
+    return ++this.#lastReceiver;
+  }
+
   /** Tells the shard which messages pass a consumer's filter, until the consumer is removed: see shard/selection.ts. */
   async scan(consumer: number, queue: Queue, filter: MessageFilter): Promise<void> {
     const start = await this.#attached;

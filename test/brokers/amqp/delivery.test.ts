@@ -3,6 +3,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import { Link } from '../../../src/brokers/amqp/server/link.js';
 import { listenAmqp, startAmqp } from '../../../src/exports/amqp.js';
 import { Engine } from '../../../src/queue/engine/engine.js';
+import { TakenMessages } from '../../../src/queue/engine/taken-messages.js';
 import { openQueues, queueMachines } from '../../../src/queue/main.js';
 import { hashOf, shardOf } from '../../../src/queue/shard/shard-commands.js';
 import {
@@ -211,7 +212,7 @@ test('a redrive stores the copy before it takes the original, so a message on it
   const { queue: source } = await engine.declare('last-chance', { maxDeliveries: 1 });
   await engine.declare('rescued');
   await engine.publish([source], { body: Buffer.from('kept') });
-  const take = vi.spyOn(Engine.prototype, 'take').mockRejectedValueOnce(new Error('the node has failed'));
+  const take = vi.spyOn(TakenMessages, 'take').mockRejectedValueOnce(new Error('the node has failed'));
   onTestFinished(() => take.mockRestore());
   await expect(
     cluster.node(1).channel('queue-admin').request(1, ['redrive', source.name, 'rescued', 1]),
