@@ -52,6 +52,7 @@ export class SendWindow {
   ): Promise<void> {
     this.#consumer = await this.#broker.engine.consume(queue, {
       prefetch: PREFETCH,
+      lazyAcks: true,
       zeroCopy: true,
       sharesAnswers: true,
       // An imported queue lacks the single-active-consumer setting, so the consumer asks for it.

@@ -94,6 +94,8 @@ export interface QueueEngine extends Queues {
   consume(queue: Queue, options: ConsumeOptions): Promise<QueueConsumer>;
   /** Cancels the consumers of the client's earlier connections to this queue, and returns their messages to it. @internal */
   takeOver(queue: Queue, client: RemoteClient): Promise<void>;
+  /** Sends the acknowledgements that `lazyAcks` holds back, since somebody awaits one of them. @internal */
+  hurryAcks(): void;
   /** Resolves once no session of a lost node owns the queue, consumes from it or holds one of its messages. @internal */
   whenReleased(queue: Queue): Promise<void>;
   /** Takes the next message, and says how many are still ready. Undefined if there is none. */

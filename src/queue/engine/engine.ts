@@ -415,6 +415,10 @@ export class Engine implements QueueEngine {
     await this.shards.of(queue).session.submit<'takeOver'>(['takeOver', queue.id, client]);
   }
 
+  hurryAcks(): void {
+    for (const { lastSession } of this.shards.all) lastSession?.hurry();
+  }
+
   whenReleased(queue: Queue): Promise<void> {
     return this.shards.of(queue).absent.whenReleased(queue.id);
   }

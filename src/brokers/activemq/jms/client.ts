@@ -157,6 +157,11 @@ export class Client implements Requester {
     return this.#publisher.isBlocked;
   }
 
+  /** Commits the acknowledgements so far without delay, since the client waits for an answer that depends on them. */
+  hurryAcks(): void {
+    this.#engine.hurryAcks();
+  }
+
   get hasConsumers(): boolean {
     return this.#consumers.size > 0;
   }

@@ -168,7 +168,8 @@ export class Consumer {
   }
 
   /**
-   * Acknowledges messages. Like `release` and `deadLetter`, it never rejects.
+   * Acknowledges messages. Like `release` and `deadLetter`, it never rejects. The commit may wait for the node's next one, so a caller
+   * whose client awaits the result calls `Client.hurryAcks`.
    * @returns whether the acknowledgement is committed; if not, the messages may be delivered again
    */
   ack(dispatches: readonly Dispatch[]): Promise<boolean> {
@@ -324,6 +325,7 @@ export class Consumer {
         // Pulls are never exclusive: each is a new engine consumer, and would wait for an earlier pull's messages.
         ...(this.#prefetch === 0 && { single: false }),
         prefetch,
+        lazyAcks: true,
         zeroCopy: true,
         sharesAnswers: true,
         filter: this.#filterFor(queue),
@@ -465,7 +467,11 @@ export class Consumer {
     if (!router.decidesFor(delivery.queue)) return delivery.reject();
     const move = async (): Promise<boolean> => {
       const letter = await router.deadLetter(delivery.queue, delivery.message, reason, why);
-      if (letter.queues.length === 0) return delivery.ack();
+      if (letter.queues.length === 0) {
+        const dropped = delivery.ack();
+        router.engine.hurryAcks();
+        return dropped;
+      }
       await router.engine.commit({ publish: [letter], ack: [delivery] });
       return true;
     };

@@ -191,6 +191,7 @@ export class Session {
       isReport ? undefined : this.#transactionOf(ack.transactionId),
     );
     if (!ack.responseRequired) return undefined;
+    this.client.hurryAcks();
     return settled?.then((isCommitted) => {
       if (!isCommitted)
         throw new JmsError('General', 'the acknowledgement failed: the messages may be delivered again');

@@ -82,7 +82,9 @@ export class StompConnection implements FrameHandler {
       if (frame === undefined) return undefined;
       if (frame.command === 'SEND') this.#transport.quota.count('produce', bytes.length);
       const isBlocked = this.#session?.client.isBlocked === true;
-      return this.#answer(frame, this.#handle(frame, budget), isBlocked);
+      const work = this.#handle(frame, budget);
+      this.#session?.hurryAcksBefore(frame);
+      return this.#answer(frame, work, isBlocked);
     } catch (error) {
       return this.#giveUp(error);
     }

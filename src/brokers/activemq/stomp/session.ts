@@ -53,6 +53,8 @@ export class Session {
   readonly #transactions = new Map<string, Transaction>();
   #lastSubscription = 0;
   #lastMessage = 0;
+  /** The ACK and NACK frames that are not committed yet. */
+  #pendingAcks = 0;
 
   constructor(client: Client, transport: BrokerConnection, version: Version) {
     this.client = client;
@@ -75,6 +77,12 @@ export class Session {
     else if (command === 'BEGIN') this.#begin(headers);
     else if (command === 'COMMIT' || command === 'ABORT') await this.#end(command, headers, budget);
     return undefined;
+  }
+
+  /** Call it after `handle`. Frames are answered in order, so a frame that the client awaits also waits for the earlier ACKs. */
+  hurryAcksBefore({ command, headers }: Frame): void {
+    if (this.#pendingAcks === 0) return;
+    if (headers.has('receipt') || (command !== 'ACK' && command !== 'SEND')) this.client.hurryAcks();
   }
 
   /** Handles a graceful DISCONNECT, after which the client is assumed to read everything written so far. */
@@ -204,8 +212,12 @@ export class Session {
       dispatches.push(dispatches.shift()!);
     }
     if (transaction !== undefined) return transaction.ack(consumer, dispatches);
-    if (await (command === 'ACK' ? consumer.ack(dispatches) : consumer.deadLetter(dispatches, 'rejected'))) return;
-    throw new VarveError('OUTCOME_UNKNOWN', `the ${command} may not have been stored`);
+    this.#pendingAcks++;
+    const isCommitted = await (command === 'ACK'
+      ? consumer.ack(dispatches)
+      : consumer.deadLetter(dispatches, 'rejected'));
+    this.#pendingAcks--;
+    if (!isCommitted) throw new VarveError('OUTCOME_UNKNOWN', `the ${command} may not have been stored`);
   }
 
   #named(headers: Headers): readonly [Subscription, Dispatch | undefined] | undefined {
