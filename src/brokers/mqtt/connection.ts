@@ -366,13 +366,17 @@ export class MqttConnection implements FrameHandler, Member {
     if (this.#session === undefined) return;
     const { broker, client, connected, publisher, subscriptions, expiryMs, sendsWill, isEmpty, isFenced } =
       this.#session;
-    await Promise.all([subscriptions.close(this.#isInterrupted), publisher.answered]);
-    await broker.leave(
+    const { leavesNothing } = subscriptions;
+    const closed = subscriptions.close(this.#isInterrupted);
+    // If the next connection depends on nothing that `close` stores, the client id is released in the same fsync.
+    await Promise.all([leavesNothing || closed, publisher.answered]);
+    const left = broker.leave(
       [client.key, connected.connection],
       isEmpty ? 0 : expiryMs,
       sendsWill && client.mayStillPublish(),
       isFenced,
     );
+    await Promise.all([closed, left]);
   }
 
   readonly #fail = (error: unknown): void => {

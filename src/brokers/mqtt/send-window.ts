@@ -43,6 +43,11 @@ export class SendWindow {
     return this.#holds === 0 && this.#transport.mayDeliver && !this.#transport.closed;
   }
 
+  /** Whether the client has acknowledged every message that it was sent. */
+  get isSettled(): boolean {
+    return this.#inFlight.size === 0;
+  }
+
   /** @param onDelivery calls `send`, or settles the delivery */
   async consume(
     queue: Queue,

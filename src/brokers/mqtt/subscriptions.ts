@@ -110,6 +110,11 @@ export class Subscriptions {
     return this.outbox.consume(this.#queue!, this.#remote, (delivery) => this.#deliver(delivery), this.#client.fail);
   }
 
+  /** Whether `close` leaves nothing for a later connection or a dead-letter target: the queue ends with this one, and gets no message back. */
+  get leavesNothing(): boolean {
+    return this.#isDirect && this.outbox.isSettled;
+  }
+
   /** Gives the unacknowledged messages back to the queue. Never rejects. @param isInterrupted as for `SendWindow.close` */
   async close(isInterrupted: boolean): Promise<void> {
     if (this.#isDirect) this.#broker.direct.receivers.delete(this.#queue!.id);
@@ -182,14 +187,13 @@ export class Subscriptions {
     this.#isSubscribing = true;
     const isFirst = accepted.size > 0 && this.#queue === undefined;
     if (isFirst) this.#load(await declare());
-    await this.#replace(accepted);
+    // The consumer starts together with the bindings, so that both share an fsync. The outbox holds its messages back until the SUBACK.
+    await allFinished([this.#replace(accepted), isFirst && this.#consume()]);
     this.#isSubscribing = false;
     // Send only the messages retained up to this sequence number. Later ones arrive through the queue, since retaining precedes routing.
     const stamp = wantRetained.length > 0 ? await this.#broker.ask('retainedStamp') : 0;
     if (stamp > 0) await this.#owed?.add(await this.#withReliableRetained(wantRetained, stamp));
     answer(codes);
-    // The queue keeps messages from now on, so the SUBACK need not wait for the consumer's fsync.
-    if (isFirst) await this.#consume();
     this.#startRetained(wantRetained, stamp, release, false);
   }
 
