@@ -9,7 +9,7 @@ import { AmqpError } from './format/errors.js';
 import { decodeTable, Field, NO_FIELDS, type Table } from './format/field-table.js';
 import { decodeProperties, encodeProperties, type Properties } from './format/properties.js';
 import { fieldOf, TTL_MS_MAX, toEnvelope } from './routing/envelope.js';
-import { type BindingDefinition, type Exchange, storedBindingIn } from './routing/exchanges.js';
+import { type BindingDefinition, type Exchange, type Route, storedBindingIn } from './routing/exchanges.js';
 import { isStream, settingsOf } from './routing/queue-declaration.js';
 import type { Router } from './routing/router.js';
 
@@ -100,23 +100,42 @@ export class ExchangeAccess {
     pace: PaceSteps,
     principal?: string | ClientAccess,
   ): RoutedMessage[] | Promise<RoutedMessage[]> {
-    const { contentType, correlationId, ttlMs, body } = message;
-    const headers = tableOf(message.headers);
-    const properties: Properties = {
-      contentType: contentType === undefined ? undefined : shortString(Buffer.from(contentType)),
-      correlationId: correlationId && shortString(correlationId),
-      deliveryMode: message.isPersistent ? 2 : 1,
-      expiration: ttlMs === undefined ? undefined : String(Math.min(ttlMs, TTL_MS_MAX)),
-      headers: headers.size === 0 ? undefined : headers,
-    };
+    const found = this.findRoute(vhost, exchange, message, pace, principal);
+    return found instanceof Promise ? found.then((route) => route.publications()) : found.publications();
+  }
+
+  /** Like `route`, but the message is encoded, and its annotations are read, only once a queue is to store it. @internal */
+  findRoute(
+    vhost: string,
+    exchange: string,
+    message: AmqpMessage,
+    pace: PaceSteps,
+    principal?: string | ClientAccess,
+  ): FoundRoute | Promise<FoundRoute> {
+    const router = this.#router;
+    const properties = propertiesOf(message);
     const routingKey = keyOf(checkedKey(message.routingKey));
-    const annotations = tableOf(message.annotations, ANNOTATION_PREFIX);
-    const envelope = { exchange, routingKey, annotations, properties: encodeProperties(properties), body };
-    const access = typeof principal === 'string' ? this.#router.node.security.accessOfPrincipal(principal) : principal;
+    const access = typeof principal === 'string' ? router.node.security.accessOfPrincipal(principal) : principal;
     const sender: Requester | undefined = access && { access, refusal };
+    const foundRouteOf = ({ queues: reached, delayedBy }: Route): FoundRoute => ({
+      queues: reached,
+      isUnroutable: reached.length + delayedBy.length === 0,
+      publications: (queues = reached) => {
+        if (queues.length + delayedBy.length === 0) return [];
+        const annotations = tableOf(message.annotations, ANNOTATION_PREFIX);
+        const { body } = message;
+        const envelope = { exchange, routingKey, annotations, properties: encodeProperties(properties), body };
+        try {
+          return router.publications({ queues, delayedBy }, envelope, properties, sender);
+        } catch (error) {
+          return rethrow(error);
+        }
+      },
+    });
     try {
-      const routed = this.#router.route([this.#exchange(vhost, exchange)], envelope, properties, pace, sender);
-      return routed instanceof Promise ? routed.catch(rethrow) : routed;
+      const from = [this.#exchange(vhost, exchange)];
+      const route = router.find(from, [routingKey], properties, pace, sender, exchange === '');
+      return route instanceof Promise ? route.then(foundRouteOf, rethrow) : foundRouteOf(route);
     } catch (error) {
       return rethrow(error);
     }
@@ -209,12 +228,33 @@ export interface RoutedMessage {
   readonly message: Message;
 }
 
+/** Where a message goes. @internal */
+export interface FoundRoute {
+  /** The queues that get the message now. */
+  readonly queues: readonly Queue[];
+  /** Whether the message has no queue, and no exchange delays it. */
+  readonly isUnroutable: boolean;
+  /** The result of `route`. @param queues those of `queues` that are to store the message; by default all */
+  publications(queues?: readonly Queue[]): RoutedMessage[];
+}
+
 /**
  * The exchanges of a node that was started with `machines: amqpMachines`, with or without an AMQP listener.
  * @throws VarveError as `openQueues`
  */
 export async function openExchanges(node: Node): Promise<ExchangeAccess> {
   return new ExchangeAccess(await routerOf(node), node.options.nodeId);
+}
+
+function propertiesOf({ contentType, correlationId, isPersistent, ttlMs, headers }: AmqpMessage): Properties {
+  const table = tableOf(headers);
+  return {
+    contentType: contentType === undefined ? undefined : shortString(Buffer.from(contentType)),
+    correlationId: correlationId && shortString(correlationId),
+    deliveryMode: isPersistent ? 2 : 1,
+    expiration: ttlMs === undefined ? undefined : String(Math.min(ttlMs, TTL_MS_MAX)),
+    headers: table.size === 0 ? undefined : table,
+  };
 }
 
 function refusal(operation: Operation, { type, name }: Resource): VarveError {

@@ -13,6 +13,7 @@ import {
 import type { QueueEngine } from '../../queue/main.js';
 import {
   type ExchangeAccess,
+  type FoundRoute,
   openExchanges,
   type PaceSteps,
   type RoutedMessage,
@@ -21,7 +22,7 @@ import type { Client } from './client.js';
 import { DirectDelivery } from './direct.js';
 import type { Answers, Connected, MqttCommand, MqttMachine, MqttResult, Question, Will, Writer } from './machine.js';
 import { MACHINE_KIND, TOPIC } from './machine-topic.js';
-import { type MqttMessage, pack, toAmqp } from './messages.js';
+import { AmqpForm, type MqttMessage, pack } from './messages.js';
 import type { MqttSettings } from './options.js';
 import { Reason, MqttError, takenOver } from './packets.js';
 import { SessionQueues } from './session-queues.js';
@@ -225,8 +226,8 @@ export class Broker {
     message: MqttMessage,
     pace: PaceSteps,
     sender: ClientAccess | undefined,
-  ): RoutedMessage[] | Promise<RoutedMessage[]> {
-    return this.exchanges.route(vhost, EXCHANGE, toAmqp(message, clientId), pace, sender);
+  ): FoundRoute | Promise<FoundRoute> {
+    return this.exchanges.findRoute(vhost, EXCHANGE, new AmqpForm(message, clientId), pace, sender);
   }
 
   /** Resolves with the reason code for a PUBACK, once every queue has flushed the message on a majority. */

@@ -7,7 +7,7 @@
  */
 import type { Node } from '../../main.js';
 import type { Queue, TopologyEntry } from '../../queue/main.js';
-import type { ExchangeAccess, RoutedMessage } from '../../exchange/exchange-access.js';
+import type { ExchangeAccess, FoundRoute, RoutedMessage } from '../../exchange/exchange-access.js';
 import { FilterIndex } from './filter-index.js';
 import type { DirectMessage, Mailboxes } from './mailbox.js';
 import { type MqttMessage, pack, unpack } from './messages.js';
@@ -46,17 +46,17 @@ export class DirectDelivery {
   }
 
   /** Delivers a message from memory to those of its target sessions that use direct delivery. */
-  divert(routed: readonly RoutedMessage[], message: MqttMessage, publisher: string): Diverted {
-    const [first, ...delayed] = routed;
+  divert(route: FoundRoute, message: MqttMessage, publisher: string): Diverted {
     const byNode = new Map<number, number[]>();
     const queues: Queue[] = [];
-    for (const queue of first?.queues ?? []) {
+    for (const queue of route.queues) {
       const node = directNodeOf(queue);
       if (node === undefined || this.#stored.get(queue.id)?.matching(message.topic).length) queues.push(queue);
       else if (byNode.has(node)) byNode.get(node)!.push(queue.id);
       else byNode.set(node, [queue.id]);
     }
-    if (byNode.size === 0) return { routed, nodes: [] };
+    // This comes first, so that nobody gets a message that is refused.
+    const routed = route.publications(queues);
     let packet: Buffer | undefined;
     let waiting: Promise<void> | undefined;
     for (const [node, ids] of byNode) {
@@ -66,8 +66,7 @@ export class DirectDelivery {
         waiting = this.relay.send(node, packet, publisher, ids) ?? waiting;
       }
     }
-    const rest = queues.length === 0 ? delayed : [{ queues, message: first!.message }, ...delayed];
-    return { routed: rest, nodes: [...byNode.keys()], waiting };
+    return { routed, nodes: [...byNode.keys()], waiting };
   }
 
   #deliver(message: MqttMessage, publisher: string, queues: readonly number[]): void {

@@ -118,7 +118,7 @@ async function publishWill(broker: Broker, will: PendingWill, pacer: Pacer): Pro
     if (!broker.handle.local?.isLeading) return;
     try {
       const found = await broker.route(vhost, clientId, message, (steps) => pacer.pace(steps), access);
-      await pacer.pace(8 * (found[0]?.queues.length ?? 0));
+      await pacer.pace(8 * found.queues.length);
       const { routed, nodes } = broker.direct.divert(found, message, clientId);
       // The client's next message may come through another node, and must not overtake its will.
       const relayed = nodes.flatMap((node) => broker.direct.relay.whenAnswered(node) ?? []);

@@ -6,7 +6,7 @@
  * retain flag or properties.
  */
 import type { IPublishPacket } from 'mqtt-packet';
-import type { AmqpMessage } from '../../exchange/exchange-access.js';
+import type { AmqpFields, AmqpMessage } from '../../exchange/exchange-access.js';
 import { type Decoded, decode, encode, lengthened, Reason, MqttError, type UserProperty } from './packets.js';
 import { isPlainText, isTopic, MAX_TOPIC_BYTES, routingKeyOf, topicOf } from './topics.js';
 
@@ -110,27 +110,47 @@ export function unpack(bytes: Uint8Array): MqttMessage {
   return messageOf(packet, packet.userProperties);
 }
 
-export function toAmqp(message: MqttMessage, clientId: string): AmqpMessage {
-  const { topic, payload, qos, retain, properties, userProperties } = message;
-  const { contentType, correlationData, messageExpiryInterval, responseTopic } = properties;
+/** A message as AMQP's clients see it. Only a queue needs its annotations, so they are built when they are read. */
+export class AmqpForm implements AmqpMessage {
+  readonly routingKey: string;
+  readonly body: Buffer;
+  readonly isPersistent: boolean;
+  readonly contentType: string | undefined;
+  readonly correlationId: Buffer | undefined;
+  readonly ttlMs: number | undefined;
+  readonly headers: AmqpFields;
+  readonly #message: MqttMessage;
+  readonly #clientId: string;
+
+  constructor(message: MqttMessage, clientId: string) {
+    const { contentType, correlationData, messageExpiryInterval } = message.properties;
+    this.routingKey = routingKeyOf(message.topic);
+    this.body = message.payload;
+    this.isPersistent = message.qos === 1;
+    this.contentType = contentType;
+    this.correlationId = correlationData;
+    this.ttlMs = messageExpiryInterval && 1000 * messageExpiryInterval;
+    this.headers = headersOf(message);
+    this.#message = message;
+    this.#clientId = clientId;
+  }
+
+  get annotations(): AmqpMessage['annotations'] {
+    const { retain, properties, userProperties } = this.#message;
+    const hasHead = retain || userProperties.length > 0 || Object.values(properties).some((each) => each !== undefined);
+    return {
+      'mqtt-client': Buffer.from(this.#clientId),
+      ...(hasHead && { 'mqtt-head': pack({ ...this.#message, payload: EMPTY }) }),
+    };
+  }
+}
+
+function headersOf({ properties: { responseTopic, correlationData }, userProperties }: MqttMessage): AmqpFields {
   // If a user property's name is repeated, its first value becomes the header.
   const headers: Record<string, string | Buffer> = Object.fromEntries(userProperties.toReversed());
   if (responseTopic !== undefined) headers[REPLY_HEADER] = routingKeyOf(responseTopic);
   if (correlationData !== undefined && correlationData.length > 255) headers[CORRELATION_HEADER] = correlationData;
-  const hasHead = retain || userProperties.length > 0 || Object.values(properties).some((each) => each !== undefined);
-  return {
-    routingKey: routingKeyOf(topic),
-    body: payload,
-    isPersistent: qos === 1,
-    contentType,
-    correlationId: correlationData,
-    ttlMs: messageExpiryInterval && 1000 * messageExpiryInterval,
-    headers,
-    annotations: {
-      'mqtt-client': Buffer.from(clientId),
-      ...(hasHead && { 'mqtt-head': pack({ ...message, payload: EMPTY }) }),
-    },
-  };
+  return headers;
 }
 
 export function publisherOf({ annotations }: AmqpMessage): string | undefined {

@@ -1,7 +1,7 @@
 /** A client's PUBLISH packets: they are stored, and acknowledged, in the order of their arrival. */
 import type { IPublishPacket } from 'mqtt-packet';
 import { VarveError } from '../../main.js';
-import type { RoutedMessage } from '../../exchange/exchange-access.js';
+import type { FoundRoute } from '../../exchange/exchange-access.js';
 import type { Broker } from './broker.js';
 import type { Client } from './client.js';
 import type { Writer } from './machine.js';
@@ -37,8 +37,8 @@ export class Publisher {
     this.#client = client;
   }
 
-  /** @returns a promise that resolves when the packet is answered; @throws MqttError */
-  publish(packet: IPublishPacket & Decoded): Promise<unknown> {
+  /** @returns a promise that resolves when the packet is answered, unless nothing is left to do; @throws MqttError */
+  publish(packet: IPublishPacket & Decoded): Promise<unknown> | undefined {
     const { transport, version, fail } = this.#client;
     const { qos, messageId, properties } = packet;
     if (qos === 2 && version === 5) throw new MqttError(Reason.qosNotSupported, 'the maximum QoS is 1');
@@ -49,8 +49,9 @@ export class Publisher {
     this.#client.require('produce', 'exchange');
     this.#broker.counts.received++;
     const stored = this.#store(message);
+    if (qos === 0 && typeof stored === 'number') return undefined;
     // The error is handled later, in packet order.
-    stored.catch(() => {});
+    if (typeof stored !== 'number') stored.catch(() => {});
     this.answered = Promise.resolve(this.answered)
       .then(() => stored)
       .then((reasonCode) => {
@@ -83,11 +84,18 @@ export class Publisher {
     return known;
   }
 
-  /** @returns the reason code */
-  async #store(message: MqttMessage): Promise<number> {
-    const waits = this.#routed !== undefined || message.retain || !this.#mayRoute(message);
-    const routed = waits ? this.#routeLater(message) : this.#route(message);
-    if (!(routed instanceof Promise)) return this.#submit(routed, message);
+  /** Never throws. @returns the reason code, at once if the message has neither to wait nor to be stored */
+  #store(message: MqttMessage): Promise<number> | number {
+    try {
+      const waits = this.#routed !== undefined || message.retain || !this.#mayRoute(message);
+      const routed = waits ? this.#routeLater(message) : this.#route(message);
+      return routed instanceof Promise ? this.#submitLater(routed, message) : this.#submit(routed, message);
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  async #submitLater(routed: Promise<FoundRoute | undefined>, message: MqttMessage): Promise<number> {
     const submitted = routed.then((found) => ({ stored: found ? this.#submit(found, message) : Reason.quotaExceeded }));
     this.#routed = submitted;
     const { stored } = await submitted;
@@ -96,7 +104,7 @@ export class Publisher {
   }
 
   /** @returns undefined if the message cannot be retained */
-  async #routeLater(message: MqttMessage): Promise<RoutedMessage[] | undefined> {
+  async #routeLater(message: MqttMessage): Promise<FoundRoute | undefined> {
     const earlier = this.#routed;
     const lacksRoom =
       this.#broker.engine.blocked !== undefined && !(isRemoval(message) && this.#broker.node.memory.alarm);
@@ -143,17 +151,17 @@ export class Publisher {
     return topology.isCurrent && hasRoom && !this.#awaitsWills;
   }
 
-  #route(message: MqttMessage): RoutedMessage[] | Promise<RoutedMessage[]> {
+  #route(message: MqttMessage): FoundRoute | Promise<FoundRoute> {
     const { vhost, id, transport } = this.#client;
     return this.#broker.route(vhost, id, message, (steps) => transport.pace(steps), transport.access);
   }
 
   /** @returns the reason code */
-  #submit(found: readonly RoutedMessage[], message: MqttMessage): Promise<number> | number {
-    if (found.length === 0) return Reason.noMatchingSubscribers;
+  #submit(found: FoundRoute, message: MqttMessage): Promise<number> | number {
+    if (found.isUnroutable) return Reason.noMatchingSubscribers;
     const [{ engine, direct }, { transport, id }] = [this.#broker, this.#client];
     const { routed, nodes, waiting } = direct.divert(found, message, id);
-    if (nodes.length > 0) this.#pauseFor(waiting ?? transport.pace(DIRECT_STEPS * found[0]!.queues.length));
+    if (nodes.length > 0) this.#pauseFor(waiting ?? transport.pace(DIRECT_STEPS * found.queues.length));
     if (routed.length === 0) return Reason.success;
     const stored = this.#broker.store(routed);
     // Count the copies here, since the engine's backpressure counts a message per shard and not per queue.

@@ -82,15 +82,15 @@ export class Router {
     pace: Pace,
     sender: Requester | undefined,
   ): Publication[] | Promise<Publication[]> {
-    const route = this.#find(from, envelope, properties, pace, sender, from[0]?.name === '');
-    if (route instanceof Promise) return route.then((found) => this.#publications(found, envelope, properties, sender));
-    return this.#publications(route, envelope, properties, sender);
+    const route = this.find(from, routingKeysOf(envelope), properties, pace, sender, from[0]?.name === '');
+    if (route instanceof Promise) return route.then((found) => this.publications(found, envelope, properties, sender));
+    return this.publications(route, envelope, properties, sender);
   }
 
-  /** @param isNamed whether the sender has chosen the queues by name */
-  #find(
+  /** The first half of `route`, which needs no encoded message. @param isNamed whether the sender has chosen the queues by name */
+  find(
     from: readonly Exchange[],
-    envelope: Envelope,
+    routingKeys: readonly string[],
     properties: Properties,
     pace: Pace,
     sender: Requester | undefined,
@@ -99,14 +99,15 @@ export class Router {
     const isDenied = sender && deniedTargetsOf(sender.access);
     const isBarred = isDenied && (({ vhost, name }: Exchange): boolean => isDenied(exchangeResource(vhost, name)));
     const isDelayed = delayOf(properties.headers) > 0;
-    const route = this.exchanges.route(from, routingKeysOf(envelope), properties, isDelayed, pace, isBarred);
+    const route = this.exchanges.route(from, routingKeys, properties, isDelayed, pace, isBarred);
     if (sender === undefined || (!isNamed && isDenied === undefined)) return route;
     return route instanceof Promise
       ? route.then((found) => authorized(found, sender, isNamed))
       : authorized(route, sender, isNamed);
   }
 
-  #publications(
+  /** The second half of `route`. */
+  publications(
     { queues, delayedBy }: Pick<Route, 'queues' | 'delayedBy'>,
     envelope: Envelope,
     properties: Properties,
@@ -176,7 +177,8 @@ export class Router {
       rightsToDeadLetter(queue, exchange.name, isChosen),
       async (each) => {
         if (each !== undefined && isChosen) authorizeReader(each, topology, queue);
-        return [await this.#find([exchange], envelope, properties, this.#pace, each, isNamed), each] as const;
+        const keys = routingKeysOf(envelope);
+        return [await this.find([exchange], keys, properties, this.#pace, each, isNamed), each] as const;
       },
     );
     await this.#pace(reached.length);
@@ -199,7 +201,7 @@ export class Router {
       copies: copies > 1 ? Field.long(copies) : undefined,
     });
     // The engine accepts only one message per dead letter, so if one route delays the message, all routes do.
-    const publications = this.#publications({ queues, delayedBy }, { ...envelope, annotations }, properties, sender);
+    const publications = this.publications({ queues, delayedBy }, { ...envelope, annotations }, properties, sender);
     return {
       queues: publications.flatMap((publication) => publication.queues),
       message: { ...(publications.at(-1)?.message ?? message), deadLetterQueue: queue.name, deadLetterReason: reason },

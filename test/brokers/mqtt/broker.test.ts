@@ -290,10 +290,10 @@ describe('sessions', () => {
 
   test('a will that cannot be routed is dropped, and holds up no other', async () => {
     const watcher = await subscriber('stuck/#');
-    const { route } = ExchangeAccess.prototype;
-    const spy = vi.spyOn(ExchangeAccess.prototype, 'route').mockImplementation(function (...args) {
+    const { findRoute } = ExchangeAccess.prototype;
+    const spy = vi.spyOn(ExchangeAccess.prototype, 'findRoute').mockImplementation(function (...args) {
       if (args[2].routingKey === 'stuck.bad') throw new VarveError('INVALID_ARGUMENT', 'too many bindings');
-      return route.apply(this, args);
+      return findRoute.apply(this, args);
     });
     onTestFinished(() => spy.mockRestore());
     for (const topic of ['stuck/bad', 'stuck/good']) {
