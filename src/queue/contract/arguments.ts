@@ -200,7 +200,7 @@ function isPlainlyValid(message: Message): boolean {
     (ttlMs === undefined || MESSAGE.ttlMs.test(ttlMs)) &&
     (delayMs === undefined || MESSAGE.delayMs.test(delayMs)) &&
     (properties === undefined || MESSAGE.properties.test(properties)) &&
-    message.deadLetterReason === undefined
+    (message.deadLetterReason === undefined || MESSAGE.deadLetterReason.test(message.deadLetterReason))
   );
 }
 

@@ -49,7 +49,10 @@ export class MessageReader {
   /** Like `peek`, but with the position of each message, for operators. */
   async head(queue: Queue, count: number): Promise<Candidate[]> {
     const { rows, messageAt } = await this.read(queue, ['peek', idOf(queue), count], true);
-    return rows.map((row, i) => ({ ...messageAt(i), key: placeOf(row) }));
+    return rows.map((row, i) => {
+      const { message, redeliveries } = messageAt(i);
+      return { key: placeOf(row), message, redeliveries };
+    });
   }
 
   /** Like `head`, but only the messages with this id. It reads the queue up to the last one that it returns. */

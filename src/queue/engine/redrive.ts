@@ -70,7 +70,7 @@ export class Redrive {
   #publishable(candidates: readonly Candidate[]): Candidate[] {
     return candidates.filter((candidate) => {
       try {
-        return encodeMessage({ ...candidate.message, body: NO_BODY });
+        return encodeMessage(Object.assign({}, candidate.message, { body: NO_BODY }));
       } catch (error) {
         return this.#skipIfRefused([candidate], error);
       }
@@ -204,6 +204,7 @@ function noTarget(name: string, { deadLetterQueue }: Message): VarveError {
 }
 
 /** The message to republish. It always gets a `deadLetterQueue`, which keeps deduplication from dropping it as a repeat of itself. */
-function redriven({ deadLetterQueue, delayMs, ...message }: Message, source: string): Message {
-  return { ...message, deadLetterQueue: deadLetterQueue ?? source };
+function redriven(message: Message, source: string): Message {
+  // In V8, a spread with further fields gives each copy a hidden class of its own, which makes checking and encoding it much slower.
+  return Object.assign({}, message, { deadLetterQueue: message.deadLetterQueue ?? source, delayMs: undefined });
 }
