@@ -186,6 +186,8 @@ export class BrokerConnection {
   #isThrottled = false;
   /** When bytes last arrived, or reading was resumed. */
   #readAt: number;
+  /** When a frame, or a part of one, was last taken from the unread bytes. */
+  #consumedAt = -Infinity;
   /** When the partial frame began, or reading was resumed. */
   #frameAt = 0;
   #hasClientEnded = false;
@@ -518,7 +520,7 @@ export class BrokerConnection {
 
   /** For the listener: closes the connection if a deadline has passed, its user has been removed, or its token has expired. @internal */
   enforceDeadlines(now: number): void {
-    const { options, protocol, output } = this.#host;
+    const { options, protocol, output, freezes } = this.#host;
     const timeOut = (what: string): void => this.abort(new VarveError('TIMEOUT', what));
     const idleMs = protocol.idleMs || Number.POSITIVE_INFINITY;
     const patienceMs = (budget: Budget): number =>
@@ -526,6 +528,8 @@ export class BrokerConnection {
     const silentMs = this.#isReading ? now - this.#readAt : 0;
     const frameMs = this.#isReading ? now - this.#frameAt : 0;
     const unsentMs = now - this.#output.progressAt;
+    // The frames of a client that has left are given up only if they are stuck, and not because the node is slow or was frozen.
+    const stuckMs = now - Math.max(this.#readAt, this.#consumedAt, freezes.wokeAt);
     const isIdle = (ms: number): boolean =>
       this.#unansweredBytes === 0 && Math.min(silentMs, unsentMs, now - this.quota.waitsUntil) > ms;
     const loginEnd = this.#login.whyEnded(protocol.renewsLate === true && !isIdle(RENEWAL_MS));
@@ -550,9 +554,9 @@ export class BrokerConnection {
       timeOut('the client stopped reading');
     } else if (isIdle(idleMs)) {
       this.close();
-    } else if (this.#hasClientEnded && this.#dueReplies > 0 && Math.min(now - this.#readAt, unsentMs) > HALF_OPEN_MS) {
+    } else if (this.#hasClientEnded && this.#dueReplies > 0 && Math.min(stuckMs, unsentMs) > HALF_OPEN_MS) {
       this.close();
-    } else if (this.#reset !== undefined && now - this.#readAt > HALF_OPEN_MS) {
+    } else if (this.#reset !== undefined && stuckMs > HALF_OPEN_MS) {
       this.close();
     } else if (this.#seeksRenewal) this.#deliver();
   }
@@ -690,6 +694,7 @@ export class BrokerConnection {
       hasMore = this.#consume();
       at = this.environment.monotonic();
       this.#pacer.addTime(at - from);
+      if (hasMore) this.#consumedAt = at;
     }
   }
 

@@ -25,6 +25,11 @@ export class FreezeWatch {
     this.#environment = environment;
   }
 
+  /** When the last freeze ended. */
+  get wokeAt(): number {
+    return this.#wokeAt;
+  }
+
   /** Whether a request that is read now may have waited through a freeze. */
   get isRecent(): boolean {
     const now = this.#environment.monotonic();
