@@ -1,7 +1,6 @@
 // Crash bugs that published stores have had and fixed, each with a version from before and after the fix. `promises` are those that the
 // fixed version makes under the setting. `finding` matches the names of the findings that are this bug.
 // `message` must match too, where another fault gives findings of the same name.
-// `isMissed` marks one that the guide reports as missed.
 // The comments also give the causes of the findings that both versions have.
 const SURVIVES_KILLS = { flush: 'none' };
 const FILE_PER_KEY = { flush: 'none', ordered: false };
@@ -51,15 +50,13 @@ export const BUGS = {
     finding: /^crash-states:\w+:(torn-write-db\+|torn-)?write-db-wal:/,
   },
   // The bug: recovery appends after a torn record.
-  // Missed. Only 1.1.3 has fail-write:crash:no-write:write-db.wal, which is not confirmed to be the bug.
-  // 1.2.0 has five findings of unknown causes.
+  // 1.2.0 has six findings of unknown causes.
   'duckdb-14785': {
     language: 'python',
     library: 'duckdb',
     buggy: '1.1.3',
     fixed: '1.2.0',
     finding: /^crash-states:\w+:no-write:write-db.wal:/,
-    isMissed: true,
   },
   // The bug: the directory is not synced.
   atomicwrites: {

@@ -1,6 +1,6 @@
 // Installs the buggy and the fixed version of each store of bugs.mjs, and makes a default run on both. Needs npm, pip and Go.
 // A bug is told apart if the buggy version has its finding, and the fixed version gets through all stages without it. Other findings
-// are listed. The versions and the reports stay in the folder. It fails unless each bug has the outcome that the guide states.
+// are listed. The versions and the reports stay in the folder. It fails unless each bug is told apart.
 //
 //   node test/torture/historic/run.mjs [BUG…] [--out FOLDER] [--seed N]
 import { execFileSync } from 'node:child_process';
@@ -100,6 +100,6 @@ for (const name of positionals.length > 0 ? positionals : Object.keys(BUGS)) {
   const outcome = await outcomeOf(BUGS[name]).catch((error) => `not run (${error.message})`);
   console.log(`${name}: ${outcome}\n`);
   outcomes[outcome] = [...(outcomes[outcome] ?? []), name];
-  if (!outcome.startsWith(BUGS[name].isMissed ? 'missed' : 'told apart')) process.exitCode = 1;
+  if (!outcome.startsWith('told apart')) process.exitCode = 1;
 }
 for (const [outcome, some] of Object.entries(outcomes)) console.log(`${some.length} ${outcome}: ${some.join(', ')}`);
