@@ -7,6 +7,7 @@ import { MACHINE_KIND } from './machine-topic.js';
 import { unpack } from './messages.js';
 import { NO_EXPIRY_MS } from './options.js';
 import { MqttError } from './packets.js';
+import { directNodeOf } from './session-queues.js';
 import { EXCHANGE } from './topics.js';
 
 const IDLE_MS = 500;
@@ -23,8 +24,11 @@ export function runDuties(broker: Broker): void {
   let sweptAt = -Infinity;
 
   const onWork = (client?: string): void => {
-    if (client !== undefined) ended.add(client);
-    (client === undefined ? wakeWills : wakeDeletions)();
+    if (client === undefined) return wakeWills();
+    ended.add(client);
+    // A queue that ends with its connection is usually being deleted by that, so it waits for the next regular round.
+    const queue = topology.queue(client);
+    if (queue === undefined || directNodeOf(queue) === undefined) wakeDeletions();
   };
   const onExpiry = (queue: string, offlineMs: number): void =>
     broker.node.options.onEvent({ level: 'info', event: 'mqtt-session-expired', details: { queue, offlineMs } });

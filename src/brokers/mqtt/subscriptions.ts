@@ -122,7 +122,10 @@ export class Subscriptions {
     this.#mailbox?.clear();
     // After a subscription's QoS was lowered, the deliveries are returned as failed even if the client is not at fault. Only that tells
     // the next connection that they were in flight with QoS 1, which they must keep.
-    await Promise.all([this.outbox.close(isInterrupted && !this.#hasLoweredQos), this.#owed?.save()]);
+    const closed = this.outbox.close(isInterrupted && !this.#hasLoweredQos);
+    // The deletion shares the commit that cancels the consumer. If it fails, the leader deletes the queue: see duties.ts.
+    if (this.leavesNothing && !isInterrupted) this.#broker.queues.delete(this.#queue!).catch(() => {});
+    await Promise.all([closed, this.#owed?.save()]);
   }
 
   /** Does the periodic work: saves which retained messages are owed, and purges an overlong queue. Call it about once a second. */

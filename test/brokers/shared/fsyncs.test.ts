@@ -228,6 +228,33 @@ test('an MQTT client waits for one fsync to connect, three to subscribe, and one
     SLOW_SYNC_MS,
   ));
 
+test('an MQTT client that subscribes and leaves costs six fsyncs, with the deletion of its queue', () =>
+  withListener(listenMqtt, async (cluster, client) => {
+    const counts = [];
+    for (let i = 0; i < 4; i++) {
+      const before = syncsOf(cluster);
+      const session = await MqttSession.open(client, [1], {});
+      await session.subscribe('news');
+      await disconnect(session);
+      await cluster.until(() => [...cluster.engine(1).topology.queues()].length === 0);
+      counts.push(syncsOf(cluster) - before);
+    }
+    // The first client also opens the node's sessions, and periodic work may meet another.
+    expect(Math.min(...counts)).toBe(6);
+  }));
+
+test('the queue of a clean session is deleted also if the client leaves a message unacknowledged', () =>
+  withListener(listenMqtt, async (cluster, client) => {
+    const session = await MqttSession.open(client, [1], {});
+    await session.subscribe('news');
+    session.publish('news', 'x');
+    await session.answer();
+    await session.receive(WAIT_MS);
+    await disconnect(session);
+    await cluster.sleep(1000);
+    expect([...cluster.engine(1).topology.queues()]).toEqual([]);
+  }));
+
 test('a subscription survives a power cut at its SUBACK', () =>
   withListener(
     listenMqtt,
