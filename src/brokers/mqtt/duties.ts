@@ -24,7 +24,10 @@ export function runDuties(broker: Broker): void {
   let sweptAt = -Infinity;
 
   const onWork = (client?: string): void => {
-    if (client === undefined) return wakeWills();
+    if (client === undefined) {
+      wakeWills();
+      return;
+    }
     ended.add(client);
     // A queue that ends with its connection is usually being deleted by that, so it waits for the next regular round.
     const queue = topology.queue(client);

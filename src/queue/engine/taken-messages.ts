@@ -28,7 +28,9 @@ export class TakenMessages {
     const takeOne = (place: Place, index: number): Promise<unknown> =>
       session.submit<'get'>(['get', queue.id, holder, place]).then((answer) => {
         const number = accepted(queue, answer)?.delivery;
-        return number === NOT_YET ? takeOne(place, index) : (taken.#deliveries[index] = number);
+        if (number === NOT_YET) return takeOne(place, index);
+        taken.#deliveries[index] = number;
+        return undefined;
       });
     const failure = (await Promise.allSettled(places.map(takeOne))).find((result) => result.status === 'rejected');
     if (failure === undefined) return taken;

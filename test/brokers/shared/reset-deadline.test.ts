@@ -24,7 +24,10 @@ async function afterReset() {
   const cluster = await startCluster(1, { topics: [] }, () => ({ environment }));
   sweeps.length = 0;
   stoppedAt = performance.now();
-  onTestFinished(() => void ([aheadMs, stoppedAt] = [Math.max(0, stoppedAt - performance.now()), undefined]));
+  onTestFinished(() => {
+    aheadMs = Math.max(0, stoppedAt - performance.now());
+    stoppedAt = undefined;
+  });
   const seen = { frames: 0 };
   let connection: BrokerConnection;
   const accept = (accepted: BrokerConnection) => {
