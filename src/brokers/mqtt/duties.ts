@@ -33,11 +33,8 @@ export function runDuties(broker: Broker): void {
     const queue = topology.queue(client);
     if (queue === undefined || directNodeOf(queue) === undefined) wakeDeletions();
   };
-  const onExpiry = (queue: string, offlineMs: number): void =>
-    broker.node.options.onEvent({ level: 'info', event: 'mqtt-session-expired', details: { queue, offlineMs } });
   const wakeWills = whileLeading(broker, async (machine) => {
     machine.onWork = onWork;
-    machine.onExpiry = onExpiry;
     const wills = broker.mayRelease && broker.node.access.isCurrent ? first(machine.dueWills(), AT_ONCE) : [];
     return wills.map((will) => publishWill(broker, will, pacer));
   });

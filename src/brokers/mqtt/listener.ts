@@ -15,8 +15,16 @@ const CHECK_MS = 1000;
 /** The state machines of MQTT and of the queue engine. Every node of the cluster needs them in `NodeOptions.machines`. */
 export const mqttMachines: NonNullable<NodeOptions['machines']> = {
   ...queueMachines(),
-  [MACHINE_KIND]: { create: () => new MqttMachine(), sessionTimeoutMs: 5000 },
+  [MACHINE_KIND]: { create: ({ node }) => createMachine(node), sessionTimeoutMs: 5000 },
 };
+
+/** The log event is attached at once, since a session can expire as soon as the replica leads. */
+function createMachine(node: Node): MqttMachine {
+  const machine = new MqttMachine();
+  machine.onExpiry = (queue, offlineMs) =>
+    node.options.onEvent({ level: 'info', event: 'mqtt-session-expired', details: { queue, offlineMs } });
+  return machine;
+}
 
 /** A running MQTT listener. */
 export interface MqttListener extends RunningListener {

@@ -1,7 +1,7 @@
 // When an offline session ends: only for a limit that its client or the operator has set.
 import { expect, onTestFinished, test } from 'vitest';
 import { MqttMachine } from '../../../src/brokers/mqtt/machine.js';
-import { startMqtt } from '../../../src/exports/mqtt.js';
+import { mqttMachines, startMqtt } from '../../../src/exports/mqtt.js';
 import { RawMqtt } from '../../clients/mqtt/raw-mqtt.mjs';
 import { temporaryDirectory } from '../../temporary-directory.js';
 
@@ -50,6 +50,16 @@ test('a limit that is set later ends the sessions that have been offline for lon
   expect(expired[0].offlineMs).toBeGreaterThanOrEqual(2 * HOUR_MS);
   expect((await open('recent')).connack.sessionPresent).toBe(true);
   expect((await open('old')).connack.sessionPresent).toBe(false);
+});
+
+test("an expiry is logged even before the leader's duties have begun", () => {
+  const events = [];
+  const machine = mqttMachines.mqtt.create({ node: { options: { onEvent: (event) => events.push(event) } } });
+  const entry = { time: 1, session: { id: 1, node: 1 }, effect: (run) => run() };
+  const { connection } = machine.apply(['connect', 'lamp', false, HOUR_MS, undefined], entry);
+  machine.apply(['disconnect', 'lamp', connection, HOUR_MS, false], entry);
+  machine.wake({ ...entry, time: 1 + HOUR_MS });
+  expect(events).toMatchObject([{ event: 'mqtt-session-expired', details: { queue: 'lamp', offlineMs: HOUR_MS } }]);
 });
 
 test('the command that ends a session spares a client that has connected since', () => {
