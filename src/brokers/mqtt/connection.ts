@@ -388,7 +388,9 @@ export class MqttConnection implements FrameHandler, Member {
   #sayWhy(error: unknown): void {
     const isOpen = this.#state === 'open';
     const busy = isOpen ? Reason.serverBusy : Reason.serverUnavailable;
-    const reason = error instanceof MqttError ? error.reason : isTransient(error) ? busy : Reason.unspecified;
+    // The other nodes go on without one whose disk has failed, so its clients should connect again too.
+    const mayPass = isTransient(error) || (error instanceof VarveError && error.code === 'DISK_FAILED');
+    const reason = error instanceof MqttError ? error.reason : mayPass ? busy : Reason.unspecified;
     if (this.#state === 'leaving') return;
     if (this.#version !== 5) {
       const returnCode = RETURN_CODES[reason];

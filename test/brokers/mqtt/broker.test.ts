@@ -1,5 +1,6 @@
 import amqplib from 'amqplib';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { Broker } from '../../../src/brokers/mqtt/broker.js';
 import { OwedRetained } from '../../../src/brokers/mqtt/owed-retained.js';
 import { Reason } from '../../../src/brokers/mqtt/packets.js';
 import { ExchangeAccess } from '../../../src/exchange/exchange-access.js';
@@ -286,6 +287,12 @@ describe('sessions', () => {
     (await subscriber('x', { clientId: 'lost', will: { topic: 'will', payload: 'lost' } })).socket.destroy();
     expect((await watcher.receive()).payload).toBe('lost');
     await expect.poll(() => hasQueue('lost')).toBe(false);
+  });
+
+  test('a node whose disk has failed tells a connecting client that it is unavailable', async () => {
+    const join = vi.spyOn(Broker.prototype, 'join').mockRejectedValueOnce(new VarveError('DISK_FAILED', 'EIO'));
+    onTestFinished(() => join.mockRestore());
+    expect((await open({ clientId: 'unlucky' })).connack).toMatchObject({ reasonCode: Reason.serverUnavailable });
   });
 
   test('a will that cannot be routed is dropped, and holds up no other', async () => {
