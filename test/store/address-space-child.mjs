@@ -8,7 +8,7 @@ const store = await openStore(process.argv[2], { create: true, journalFileBytes:
 const logs = [];
 for (let i = 0; i < 8; i++) logs.push(await store.openLog('t', i, { segmentBytes: GIB }));
 const usedBytes = 1024 * Number(/VmSize:\s+(\d+)/.exec(readFileSync('/proc/self/status', 'latin1'))[1]);
-// Limit the address space. Each log's first read needs another GiB; the rest is left to Node.js.
+// Limit the address space. Each log's first view needs another GiB; the rest is left to Node.js.
 execFileSync('prlimit', [`--pid=${process.pid}`, `--as=${usedBytes + 2.75 * GIB}`]);
 
 const refusals = new Map();
@@ -27,6 +27,10 @@ async function retry(call) {
 
 const values = [];
 for (const [i, log] of logs.entries()) await retry(() => log.append([{ value: `${i}` }]));
-for (const log of logs) values.push(await retry(async () => String((await log.read(0)).records[0].value)));
+for (const log of logs) {
+  // A small `read` copies its bytes, and needs no mapping.
+  await retry(() => log.readViews(0));
+  values.push(String((await log.read(0)).records[0].value));
+}
 await store.close();
 console.log(JSON.stringify({ refusals: [...refusals.values()], values }));
