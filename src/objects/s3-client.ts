@@ -57,6 +57,8 @@ export class S3Client {
   readonly #location: string;
   readonly #s3: S3;
   #hasSucceeded = false;
+  /** The id of the keys that the latest renewal has found. */
+  #keyId: string | undefined;
 
   /** @throws VarveError INVALID_CONFIG if AWS's client is not installed */
   constructor(address: S3Address, idleTimeoutMs: number) {
@@ -70,7 +72,10 @@ export class S3Client {
     const beganAt = systemEnvironment.monotonic();
     // The time in which bytes move is no outage. One attempt on a slow link would otherwise use up the time for all repeats.
     let transferMs = 0;
-    let failures = 0;
+    /** The failures that a wrong URL or wrong keys would explain. */
+    let suspectFailures = 0;
+    let triedKeyId: string | undefined;
+    let wereKeysRefused = false;
     const outageMs = (): number => systemEnvironment.monotonic() - beganAt - transferMs;
     const attempt = (): Promise<T> => {
       let movedAt = systemEnvironment.monotonic();
@@ -81,17 +86,22 @@ export class S3Client {
         options.onProgress?.();
       };
       const sending = signal === undefined ? {} : { abortSignal: signal };
+      const sendWithKeys = async (): Promise<T> => {
+        // The keys may have been replaced during the pause.
+        if (wereKeysRefused) await this.#renewCredentials();
+        triedKeyId = this.#keyId;
+        return send({ s3: this.#s3, sending, onProgress });
+      };
       // The client does not notice the signal while it looks for credentials.
-      return abortable(
-        this.#attempt(action, () => send({ s3: this.#s3, sending, onProgress })),
-        signal,
-      );
+      return abortable(this.#attempt(action, sendWithKeys), signal);
     };
     const when = (error: VarveError): boolean => {
       if (!(error instanceof S3Error) || error.kind === 'refused') return false;
-      failures++;
-      const mayBeMisconfigured = error.kind !== 'busy' && !this.#hasSucceeded;
-      if (mayBeMisconfigured && failures >= FIRST_CONTACT.attempts && outageMs() > FIRST_CONTACT.ms) return false;
+      wereKeysRefused = error.kind === 'credentials';
+      const hasNewKeys = wereKeysRefused && triedKeyId !== undefined && this.#keyId !== triedKeyId;
+      const mayBeMisconfigured = error.kind !== 'busy' && !hasNewKeys && !this.#hasSucceeded;
+      if (mayBeMisconfigured && ++suspectFailures >= FIRST_CONTACT.attempts && outageMs() > FIRST_CONTACT.ms)
+        return false;
       options.onRepeat?.(error);
       return true;
     };
@@ -117,7 +127,8 @@ export class S3Client {
 
   /** A failure is left to the next attempt to report. */
   async #renewCredentials(): Promise<void> {
-    await this.#s3.config.credentials({ forceRefresh: true }).catch(() => {});
+    const keys = await this.#s3.config.credentials({ forceRefresh: true }).catch(() => undefined);
+    this.#keyId = keys?.accessKeyId;
   }
 }
 

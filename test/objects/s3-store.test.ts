@@ -1,4 +1,6 @@
+import { writeFileSync } from 'node:fs';
 import { IncomingMessage } from 'node:http';
+import { join } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
@@ -9,6 +11,7 @@ import { openObjectStore, parseS3Url } from '../../src/objects/store-url.js';
 import { systemEnvironment } from '../../src/system/environment.js';
 import { TimedStore } from '../../src/tier/timed-store.js';
 import { sized } from '../size.js';
+import { temporaryDirectory } from '../temporary-directory.js';
 import { MockS3, refuse, SECRET, TOKEN } from './mock-s3.js';
 import { SLOW_LINK_BYTES_PER_MS } from './s3-conditions.js';
 import { keysOf, testStoreContract, text } from './store-contract.js';
@@ -262,4 +265,23 @@ describe("a store's URL", () => {
     expect(() => openObjectStore(url)).toThrow(advice);
     expect(() => openObjectStore(url)).not.toThrow('hunter2');
   });
+});
+
+test('keys that are replaced again and again do not pass for wrong keys, even before the first success', async () => {
+  const mock = await MockS3.start();
+  const file = join(temporaryDirectory(), 'credentials');
+  for (const name of ['ACCESS_KEY_ID', 'SECRET_ACCESS_KEY', 'SESSION_TOKEN']) vi.stubEnv(`AWS_${name}`, undefined);
+  vi.stubEnv('AWS_SHARED_CREDENTIALS_FILE', file);
+  let generation = 0;
+  const renew = () =>
+    writeFileSync(file, `[default]\naws_access_key_id = KEY${++generation}\naws_secret_access_key = secret\n`);
+  renew();
+  // Nine attempts and their pauses outlast the first contact. In each, the keys expire on the way, and again during the pause.
+  let attempts = 0;
+  mock.intercept = ({ headers }, response) => {
+    if (++attempts <= 9) renew();
+    return !headers.authorization!.includes(`=KEY${generation}/`) && refuse(response, 400, 'ExpiredToken');
+  };
+  await openObjectStore(mock.url).put('a', text('1'), { onRepeat: renew });
+  expect([attempts, mock.objects.size]).toEqual([10, 1]);
 });
