@@ -75,7 +75,7 @@ export class S3Client {
     /** The failures that a wrong URL or wrong keys would explain. */
     let suspectFailures = 0;
     let triedKeyId: string | undefined;
-    let wereKeysRefused = false;
+    let hadExpiredKeys = false;
     const outageMs = (): number => systemEnvironment.monotonic() - beganAt - transferMs;
     const attempt = (): Promise<T> => {
       let movedAt = systemEnvironment.monotonic();
@@ -88,7 +88,7 @@ export class S3Client {
       const sending = signal === undefined ? {} : { abortSignal: signal };
       const sendWithKeys = async (): Promise<T> => {
         // The keys may have been replaced during the pause.
-        if (wereKeysRefused) await this.#renewCredentials();
+        if (hadExpiredKeys) await this.#renewCredentials();
         triedKeyId = this.#keyId;
         return send({ s3: this.#s3, sending, onProgress });
       };
@@ -97,8 +97,9 @@ export class S3Client {
     };
     const when = (error: VarveError): boolean => {
       if (!(error instanceof S3Error) || error.kind === 'refused') return false;
-      wereKeysRefused = error.kind === 'credentials';
-      const hasNewKeys = wereKeysRefused && triedKeyId !== undefined && this.#keyId !== triedKeyId;
+      hadExpiredKeys = error.hasExpiredKeys;
+      // A role gives new keys at each renewal, so new keys excuse only an expiry.
+      const hasNewKeys = hadExpiredKeys && triedKeyId !== undefined && this.#keyId !== triedKeyId;
       const mayBeMisconfigured = error.kind !== 'busy' && !hasNewKeys && !this.#hasSucceeded;
       if (mayBeMisconfigured && ++suspectFailures >= FIRST_CONTACT.attempts && outageMs() > FIRST_CONTACT.ms)
         return false;

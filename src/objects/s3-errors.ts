@@ -33,11 +33,14 @@ export class S3Error extends ObjectStoreError {
   readonly kind: FailureKind;
   /** Whether the object is in a storage class from which it must be restored before it can be read. */
   readonly isArchived: boolean;
+  /** Whether the server knows the keys, but their time is over. */
+  readonly hasExpiredKeys: boolean;
 
   constructor(location: string, action: string, error: Error) {
     super(location, action, causeOf(error), statusOf(error));
     this.kind = kindOf(error);
     this.isArchived = error.name === 'InvalidObjectState';
+    this.hasExpiredKeys = error.name === 'ExpiredToken' || error.name === 'TokenRefreshRequired';
   }
 }
 
