@@ -96,7 +96,7 @@ export function benchCommand(): Command {
     .option('--size <list>', 'record sizes: 100, 1k')
     .option(
       '--rounds <n>',
-      'how often each setting is measured (default: 40 in a question, or 20 for batches and codecs and in "start"; other presets add rounds where the result is unclear)',
+      'how often each setting is measured (default: 32 in a question, or 20 for batches and codecs and in "start"; other presets add rounds where the result is unclear)',
     )
     .option('--seconds <s>', 'length of one measurement; a slice of the main table lasts a twentieth of it')
     .option('--warmup <s>', 'warm-up before each measurement')

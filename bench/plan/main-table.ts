@@ -19,7 +19,7 @@ import {
 
 const WRITERS = [1, 16, 128];
 /** The pairs of slices behind each comparison, unless `--rounds` sets them. */
-const PAIRS = { inShortRounds: 40, inLongRounds: 20 };
+const PAIRS = { inShortRounds: 32, inLongRounds: 20 };
 /** Even a single core compresses enough to fill this link. */
 export const SLOW_LINK_MBPS = 50;
 /** Two uncompressed batches keep the slow link full. More would only take long to drain. */

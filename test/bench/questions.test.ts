@@ -114,8 +114,8 @@ test.each([
 });
 
 test.each([
-  [{ acks: '1,all' }, 40],
-  [{ replicas: '1,3' }, 40],
+  [{ acks: '1,all' }, 32],
+  [{ replicas: '1,3' }, 32],
   [{ batch: '1,16k' }, 20],
   [{ preset: 'start' }, 20],
 ])('%j is measured in %d pairs', (flags, pairs) => {
