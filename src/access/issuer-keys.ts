@@ -15,6 +15,7 @@ import { printable } from '../input/terminal-text.js';
 import type { NodeEvent } from '../diagnostics/node-event.js';
 import { builtin } from '../system/package-files.js';
 import { isNetworkError, isTransientStatus, SERVICE_PAUSES } from '../concurrency/outside-services.js';
+import { attemptMsWithin } from '../concurrency/backoff.js';
 import { retryWithin } from '../concurrency/retry.js';
 import { SerialQueue } from '../concurrency/serial-queue.js';
 import { shown } from '../errors/shown.js';
@@ -163,7 +164,9 @@ export class IssuerKeys {
 
   #get(url: string, headers: Record<string, string> = {}): Promise<unknown> {
     const policy = { ...SERVICE_PAUSES, timeoutMs: FETCH_MS, signal: this.#stopping.signal };
-    return retryWithin(this.#parts.environment, policy, (leftMs) => this.#getOnce(url, headers, leftMs));
+    return retryWithin(this.#parts.environment, policy, (leftMs) =>
+      this.#getOnce(url, headers, attemptMsWithin(leftMs)),
+    );
   }
 
   /** @throws VarveError CONNECTION_LOST if another attempt may succeed */
@@ -171,10 +174,10 @@ export class IssuerKeys {
     const { environment } = this.#parts;
     const { signal } = this.#stopping;
     const request = new AbortController();
-    const abort = (): void => request.abort(new Error(`no answer within ${FETCH_MS} ms`));
+    const abort = (): void => request.abort(new Error(`no answer within ${timeoutMs} ms`));
     signal.throwIfAborted();
     signal.addEventListener('abort', abort);
-    const timer = environment.after(Math.ceil(timeoutMs), abort);
+    const timer = environment.after(timeoutMs, abort);
     let status = 0;
     try {
       const { get } = builtin(new URL(url).protocol === 'https:' ? 'https' : 'http');

@@ -20,13 +20,14 @@ async function start(given: Partial<TokenOptions> | ((issuer: Issuer) => Partial
   const issuer = await Issuer.start();
   const options = typeof given === 'function' ? given(issuer) : given;
   const events: NodeEvent[] = [];
-  const clock = { ms: 0, tick: () => {} };
+  const clock = { ms: 0, earlyMs: 0, timeoutsMs: [] as number[], tick: () => {} };
   const environment: Environment = {
     ...systemEnvironment,
     monotonic: () => clock.ms,
     after(ms, task) {
       const isTimeout = task.name === 'abort';
-      if (!isTimeout) clock.ms += ms;
+      if (isTimeout) clock.timeoutsMs.push(ms);
+      else clock.ms += Math.max(ms - clock.earlyMs, clock.earlyMs);
       return systemEnvironment.after(isTimeout ? 120_000 : 0, task);
     },
     every(ms, task) {
@@ -144,6 +145,16 @@ test('while the issuer is down, known keys work, and a token with an unknown key
   issuer.isDown = false;
   await verify({}, issuer.keys[1]);
   expect(tokens.problems).toEqual([]);
+});
+
+test('the last request for the keys has time to be answered, so that the reported cause is the real one', async () => {
+  const { issuer, clock, verify } = await start();
+  await verify();
+  // A timer that fires early leaves a moment for one more request.
+  clock.earlyMs = 1;
+  issuer.isDown = true;
+  await expect(verify({}, await newKey('second'))).rejects.toMatchObject({ code: 'CONNECTION_LOST' });
+  expect(Math.min(...clock.timeoutsMs)).toBe(1000);
 });
 
 test.each([
