@@ -19,8 +19,8 @@ export class Faults {
   /** Calls of these methods whose first argument contains the text fail with the code. */
   readonly calls: { readonly method: keyof Disk; readonly path: string; readonly code: 'DISK_FULL' | 'DISK_FAILED' }[] =
     [];
-  /** Called before every disk call. */
-  onCall: (method: string, path: unknown) => void = () => {};
+  /** Called before every disk call. One that returns a promise waits for this one's. */
+  onCall: (method: string, path: unknown) => unknown = () => {};
   /** Fails the journal as a failed sync would. */
   failJournal: (message: string) => void = () => {
     throw new Error('no journal was opened');
@@ -35,10 +35,11 @@ export class Faults {
   }
 
   /** @throws VarveError when the call is to fail */
-  check(method: string, path: unknown): void {
-    this.onCall(method, path);
+  check(method: string, path: unknown): unknown {
+    const held = this.onCall(method, path);
     const fault = this.calls.find((call) => call.method === method && pathText(path).includes(call.path));
     if (fault !== undefined) throw new VarveError(fault.code, `${method} of ${pathText(path)}: made to fail`);
+    return held;
   }
 }
 
@@ -82,7 +83,8 @@ export async function openFailing(
           return method.apply(target, values);
         }
         return (async () => {
-          faults.check(name, values[0]);
+          const held = faults.check(name, values[0]);
+          if (held instanceof Promise) await held;
           return method.apply(target, values);
         })();
       };

@@ -1,6 +1,8 @@
 // A failed write or sync fails the store permanently, but the store recovers from a full disk by itself.
 import { expect, test } from 'vitest';
 import { Trace } from '../../src/disk/trace.js';
+import { VarveError } from '../../src/errors/errors.js';
+import { runMachine } from '../../src/machine/embedded-machine.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
 import { openStore } from '../../src/store/store.js';
 import { Table } from '../../src/table/main.js';
@@ -38,6 +40,31 @@ test('after a failed sync pending and later appends fail, reads go on, and nothi
   expect(found.recovery.clean).toBe(false);
   expect(String((await found.read(0)).records[0]!.value)).toBe('kept');
   await again.close();
+});
+
+test('a command that is being fsynced when a checkpoint fails the store is rejected, and does not wait for ever', async () => {
+  const faults = new Faults();
+  const store = await openFailing(temporaryDirectory({ onDisk: false }), faults, OPTIONS);
+  const log = await store.openLog('t', 0);
+  const machine = runMachine(log, { apply: () => null });
+  await machine.submit('first');
+  let outcome: Promise<unknown> | undefined;
+  const { appendProduced } = log;
+  // The checkpoint fails right after the append, and so before the journal's thread can report it.
+  const isAppended = new Promise<void>((resolve) => {
+    log.appendProduced = (...given) => {
+      resolve();
+      return appendProduced.apply(log, given);
+    };
+  });
+  faults.onCall = (_, path) => {
+    if (!`${path}`.startsWith('checkpoint')) return undefined;
+    outcome ??= machine.submit('second').catch(({ code }) => code);
+    return isAppended.then(() => Promise.reject(new VarveError('DISK_FAILED', 'made to fail')));
+  };
+  await expect(store.checkpoint()).rejects.toMatchObject({ code: 'DISK_FAILED' });
+  expect(await outcome).toBe('OUTCOME_UNKNOWN');
+  await store.close().catch(() => {});
 });
 
 test('a local table reports a failure that its checkpoint has met', async () => {

@@ -614,6 +614,9 @@ export class PartitionLog implements Log, CommitTarget {
     const appending = this.#embedded.whenStored();
     const hasAll = appending === undefined || (await appending);
     await this.#journal.flush();
+    // If another file has failed the store meanwhile, the journal still finishes, but its appends never become readable.
+    const { failed } = this.#host.queue;
+    if (failed !== undefined && this.durable < this.end) throw failed;
     if (!hasAll)
       throw new VarveError(
         'DISK_FULL',
