@@ -52,7 +52,11 @@ export class LeaderClock implements MachineClock {
 
   /** Called after a stamped entry was applied or a snapshot restored. A follower drops its own count, which may be ahead of the leader's. */
   noteStamp(isLeading: boolean): void {
-    if (!isLeading) this.#anchor = { time: 0, seenAt: 0 };
+    if (!isLeading) {
+      this.#anchor = { time: 0, seenAt: 0 };
+      // A node that leads nothing still turns its clients' dates into durations, so its clock needs the correction too.
+      this.#environment.observe?.(this.#lastStamp());
+    }
     this.#extrapolated(this.#environment.now());
   }
 
