@@ -1,4 +1,5 @@
 /** The stage `fail-write`: writes that fail, or store only a part of their bytes, as on a full disk. */
+import { dirname } from 'node:path';
 import { isShortWrite, limitFor } from '../trace/size-limit.js';
 import type { SystemCall } from '../trace/system-calls.js';
 import { type Change, overlaps, type TracedDisk } from '../trace/traced-disk.js';
@@ -50,6 +51,8 @@ export function writesFor(effect: 'failed' | 'shortened', first: Recording): Pic
 
 /** An error of one write to a file of a known name: it fails, or stores only the bytes that fit. Only that file is traced. */
 function writeError(run: StagesRun, first: Recording, effect: 'failed' | 'shortened', idleMs: number): SiteError {
+  /** The store's folders that have another name in each run, so that no attempt can reach their files. */
+  const renamed = new Set<string>();
   const isShort = effect === 'shortened';
   const fault = `fail-write: one write ${isShort ? 'stores only a part' : 'fails with ENOSPC'}`;
   const counted = ({ writes }: TracedDisk, { call, path }: Traced): SystemCall[] =>
@@ -58,6 +61,8 @@ function writeError(run: StagesRun, first: Recording, effect: 'failed' | 'shorte
     ...writesFor(effect, first),
     counted,
     async strike(operation, nth) {
+      const folder = dirname(operation.path);
+      if (renamed.has(folder)) return;
       const { name } = operation.call;
       const position = first.isStore ? positionOf(operation as Change) : undefined;
       const limit = { call: name, nth, position, isShort, holdMs: HELD.holdMs };
@@ -65,6 +70,10 @@ function writeError(run: StagesRun, first: Recording, effect: 'failed' | 'shorte
       const injection = { calls: [name], paths: [operation.path], error: 'ENOSPC', ...how } as const;
       const recording = await run.inject(fault, { ...loadFor(first, operation), injection, idleMs });
       if (recording.readyMs === Infinity || recording.whyIncomplete !== undefined) return;
+      if (first.isStore && folder !== '.' && !recording.disks[0]!.calls.some((call) => call.name === name)) {
+        const [left] = sceneOf(restartAfter(recording, fault)).images;
+        if (!left!.has(folder)) renamed.add(folder);
+      }
       // The trace of one file shows no sites, so a hit is known by its number among the writes to that file.
       const hits = first.disks.flatMap((disk, i) => {
         const calls = recording.disks[i]!.calls.filter((call) => call.name === name);

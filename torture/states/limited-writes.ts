@@ -19,6 +19,8 @@ import type { Recording } from './subject.js';
 const REACHES = [2, 6, 200] as const;
 /** On a busy machine the limit can come after the hold has ended. The next attempt then has the next of these. */
 const HOLDS_MS = [40, 160, 640] as const;
+/** The limit is the process's, so another thread's write can take the error while the chosen one is held. A longer hold only invites that. */
+const OVERTAKEN_MAX = 2;
 /** After a short write, the write of its rest and the next one are held too. */
 const HELD_AFTER = 2;
 
@@ -68,9 +70,10 @@ export class LimitedWrites {
     const index = counted(this.#first).indexOf(call);
     const what = kind.isShort ? 'stores only a part' : kind.isLasting ? 'fails, and the disk stays full' : 'fails';
     const fault = `fail-write: one write ${what}`;
-    for (let misses = 0, lates = 0; misses < REACHES.length && lates < HOLDS_MS.length; ) {
-      const reach = REACHES[misses]!;
-      const holdMs = HOLDS_MS[lates]!;
+    const failed = { misses: 0, lates: 0, overtaken: 0 };
+    while (failed.misses < REACHES.length && failed.lates < HOLDS_MS.length && failed.overtaken < OVERTAKEN_MAX) {
+      const reach = REACHES[failed.misses]!;
+      const holdMs = HOLDS_MS[failed.lates]!;
       if (this.#runsLeft-- < 1) return false;
       const model = this.#missed && counted(this.#missed)[index] ? this.#missed : this.#first;
       const number = numberInThread(model, counted(model)[index]!);
@@ -89,8 +92,9 @@ export class LimitedWrites {
       // A setting that acknowledges before the write needs space for its next attempt, which a limit that is lifted late denies it.
       if (!isHit || recording.whyIncomplete !== undefined || (this.#idleMs > 0 && refused.length > 1)) {
         this.#missed = recording;
-        if (hit && /DELAYED/.test(hit.resultText)) lates++;
-        else misses++;
+        if (!hit || !/DELAYED/.test(hit.resultText)) failed.misses++;
+        else if (refused.some(({ thread }) => thread !== hit.thread)) failed.overtaken++;
+        else failed.lates++;
         continue;
       }
       this.#run.count(`${kind.isShort ? 'shortened' : 'failed'} writes`, 1);
