@@ -76,13 +76,14 @@ export class StoredLog {
           'DIRECTORY_LOCKED',
           `${this.name} changed while it was read: stop the program that uses it`,
         );
-      // The values are copied, since the bytes between them can be many times as many.
-      const values = Buffer.allocUnsafe(indexes.reduce((sum, index) => sum + lengthOf(places[index]!), 0));
+      const valueBytes = indexes.reduce((sum, index) => sum + lengthOf(places[index]!), 0);
+      // A view keeps the bytes between the values too, which can be many times as many.
+      const copies = 2 * valueBytes < bytes.length ? Buffer.allocUnsafe(valueBytes) : undefined;
       const views = new Views();
       for (let i = 0, filled = 0; i < indexes.length; i++) {
         const length = lengthOf(places[indexes[i]!]!);
-        found[indexes[i]!] = views.of(values, filled, length)!;
-        filled += bytes.copy(values, filled, positions[i], positions[i]! + length);
+        found[indexes[i]!] = views.of(copies ?? bytes, copies ? filled : positions[i]!, length)!;
+        if (copies) filled += bytes.copy(copies, filled, positions[i], positions[i]! + length);
       }
     });
     return found;
