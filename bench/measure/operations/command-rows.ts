@@ -1,4 +1,5 @@
 /** An operator runs the `varve` command, or the plain tool that does the nearest job. Their files are in the page cache. */
+import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { closeSync, openSync, writeFileSync } from 'node:fs';
@@ -11,10 +12,20 @@ import { startNode } from '../adapters/backends.js';
 import { PEERS } from './peers.js';
 import type { Row, Side, Sides, Stage } from './rounds.js';
 
-const VARVE = [process.execPath, join(packageRoot(), 'scripts/varve.mjs')];
 const LINES = 500_000;
 const KEYS = { count: 200_000, perBatch: 1000 };
 const TEXT = randomBytes(50).toString('hex');
+
+let bundled: readonly string[] | undefined;
+
+/** The `varve` command, bundled as in the package. A clone's loads hundreds of single files. */
+function varve(...args: string[]): string[] {
+  if (bundled === undefined) {
+    execFileSync(process.execPath, ['scripts/bundle.mjs', '--start'], { cwd: packageRoot() });
+    bundled = [process.execPath, join(packageRoot(), 'dist/start/src/cli/main.js')];
+  }
+  return [...bundled, ...args];
+}
 
 /** Runs a program to its end, with its output going to a file. */
 function program({ folder, cleanup }: Stage, [command, ...args]: readonly string[], input = '/dev/null'): Side {
@@ -31,7 +42,7 @@ function program({ folder, cleanup }: Stage, [command, ...args]: readonly string
 
 function besideBareNode(flag: string): Row['start'] {
   return async (stage) => ({
-    varve: program(stage, [...VARVE, flag]),
+    varve: program(stage, varve(flag)),
     peer: program(stage, [process.execPath, '--eval', '0']),
   });
 }
@@ -46,7 +57,7 @@ async function startProducing(stage: Stage): Promise<Sides> {
   const lines = join(stage.folder, 'lines');
   writeFileSync(lines, `${TEXT}\n`.repeat(LINES));
   return {
-    varve: program(stage, [...VARVE, 'produce', 'lines', '--broker', brokers[0]!], lines),
+    varve: program(stage, varve('produce', 'lines', '--broker', brokers[0]!), lines),
     peer: program(stage, ['kcat', '-P', '-b', kafka, '-t', 'lines', '-p', '0'], lines),
   };
 }
@@ -64,12 +75,12 @@ async function startDumping(stage: Stage): Promise<Sides> {
     INSERT INTO entries SELECT 'key/' || value, '${TEXT}' FROM generate_series(0, ${KEYS.count - 1})`;
   await program(stage, ['sqlite3', database, fill]).run();
   return {
-    varve: program(stage, [...VARVE, 'table', 'dump', directory]),
+    varve: program(stage, varve('table', 'dump', directory)),
     peer: program(stage, ['sqlite3', database, '.dump']),
   };
 }
 
-export const COMMAND_ROWS: readonly Row[] = [
+const ROWS: readonly Row[] = [
   { name: 'version', operation: '`varve --version`', peer: PEERS.node, target: 2, start: besideBareNode('--version') },
   { name: 'help', operation: '`varve --help`', peer: PEERS.node, target: 2, start: besideBareNode('--help') },
   {
@@ -87,3 +98,5 @@ export const COMMAND_ROWS: readonly Row[] = [
     start: startDumping,
   },
 ];
+
+export const COMMAND_ROWS: readonly Row[] = ROWS.map((row) => ({ ...row, isProcess: true }));

@@ -5,6 +5,11 @@ import type { Peer } from './peers.js';
 
 /** A system is warm once two successive rounds differ by at most `share`. Warming ends after `rounds` in any case. */
 const WARM = { share: 0.1, rounds: 8 };
+/**
+ * Before that, it runs this often, or for this many rounds' time. V8 optimizes code only after thousands of calls, and two rounds
+ * before that agree too, at several times the final cost.
+ */
+const COMPILED = { runs: 10_000, rounds: 20 };
 
 export interface Stage extends Workspace {
   /** Registers what closes a client. It runs before the servers are stopped. */
@@ -34,6 +39,8 @@ export interface Row {
   readonly target: number;
   /** The runs of a round, for an operation whose preparation takes long. Default: as many as fit into its time. */
   readonly runs?: number;
+  /** Set if each run is a new process, which no earlier run can warm. */
+  readonly isProcess?: true;
   /** Starts new servers, so that no row depends on those before it. */
   start(stage: Stage): Promise<Sides>;
 }
@@ -46,12 +53,16 @@ interface Rounds {
 /** @returns the mean time of an operation in each round */
 export async function timeInTurns(
   { varve, peer }: Sides,
-  { runs }: Pick<Row, 'runs'>,
+  { runs, isProcess }: Pick<Row, 'runs' | 'isProcess'>,
   { rounds, roundMs }: Rounds,
 ): Promise<{ varveMs: number[]; peerMs: number[]; isWarm: boolean }> {
   const round = (side: Side): Promise<number> => meanMs(side, runs === undefined ? roundMs : 0, runs ?? 1);
-  const isPeerWarm = await warmUp(() => round(peer));
-  const isVarveWarm = await warmUp(() => round(varve));
+  const warm = async (side: Side): Promise<boolean> => {
+    if (!isProcess) await runUntilCompiled(side, COMPILED.rounds * roundMs);
+    return warmUp(() => round(side));
+  };
+  const isPeerWarm = await warm(peer);
+  const isVarveWarm = await warm(varve);
   const varveMs: number[] = [];
   const peerMs: number[] = [];
   const turns = [async () => varveMs.push(await round(varve)), async () => peerMs.push(await round(peer))];
@@ -59,8 +70,16 @@ export async function timeInTurns(
   return { varveMs, peerMs, isWarm: isPeerWarm && isVarveWarm };
 }
 
+async function runUntilCompiled({ run, prepare }: Side, limitMs: number): Promise<void> {
+  const endMs = performance.now() + limitMs;
+  for (let i = 0; i < COMPILED.runs && performance.now() < endMs; i++) {
+    await prepare?.();
+    await run();
+  }
+}
+
 /** @returns whether two successive rounds have agreed */
-export async function warmUp(round: () => Promise<number>): Promise<boolean> {
+async function warmUp(round: () => Promise<number>): Promise<boolean> {
   let previous = await round();
   for (let i = 1; i < WARM.rounds; i++) {
     const latest = await round();

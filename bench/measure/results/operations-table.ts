@@ -41,7 +41,7 @@ export function methodOfOperations({ roundMs, rows, skipped }: OperationsResult)
 export const OPERATIONS: TableDefinition = {
   name: 'operations',
   heading: 'One small operation',
-  minutes: 6,
+  minutes: 8,
   servers: PEER_PACKAGES,
   runs: [{ program: 'measure', words: 'operations', trial: '--rounds 1 --round-ms 10', output: '--json' }],
   findings([json]) {
