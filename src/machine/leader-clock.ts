@@ -52,11 +52,7 @@ export class LeaderClock implements MachineClock {
 
   /** Called after a stamped entry was applied or a snapshot restored. A follower drops its own count, which may be ahead of the leader's. */
   noteStamp(isLeading: boolean): void {
-    if (!isLeading) {
-      this.#anchor = { time: 0, seenAt: 0 };
-      // A node that leads nothing still turns its clients' dates into durations, so its clock needs the correction too.
-      this.#environment.observe?.(this.#lastStamp());
-    }
+    if (!isLeading) this.#anchor = { time: 0, seenAt: 0 };
     this.#extrapolated(this.#environment.now());
   }
 

@@ -12,23 +12,6 @@ import { ModelClock, ModelGroup } from './model-group.js';
 const DAY = 86_400_000;
 const ringsOf = ({ lines }: Ledger): number => lines.filter((line) => line.startsWith('ring')).length;
 
-test("a follower shows the log's time to its node's clock, which may have followed one that is behind", async () => {
-  const clock = new ModelClock();
-  const group = new ModelGroup(2);
-  const observed: number[] = [];
-  const environments = [
-    clock.environment,
-    { ...clock.environment, observe: (time: number) => void observed.push(time) },
-  ];
-  const [leader] = environments.map((each, id) => new RunningMachine(group.members[id]!, new Ledger(), {}, each));
-  group.elect(0, 0);
-  void leader!.submit({ id: 1 });
-  for (await clock.settle(); group.pending > 0; await clock.settle()) group.commit(group.pending);
-  for (const member of group.members) member.learn(group.committedEnd);
-  await clock.settle();
-  expect(observed.at(-1)).toBe(clock.now);
-});
-
 /** Three replicas whose log's time is a day ahead. The first leads. */
 async function groupAhead() {
   const clock = new ModelClock();
