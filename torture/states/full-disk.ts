@@ -16,7 +16,7 @@ import {
   strikeEachSite,
   type Traced,
 } from './site-errors.js';
-import { siteOf } from './sites.js';
+import { shapeOf, siteOf } from './sites.js';
 import type { StagesRun } from './stages-run.js';
 import { isMapped, type Recording, type Scene } from './subject.js';
 import { type Busiest, busiestCall } from './syncs.js';
@@ -72,7 +72,8 @@ function writeError(run: StagesRun, first: Recording, effect: 'failed' | 'shorte
       if (recording.readyMs === Infinity || recording.whyIncomplete !== undefined) return;
       if (first.isStore && folder !== '.' && !recording.disks[0]!.calls.some((call) => call.name === name)) {
         const [left] = sceneOf(restartAfter(recording, fault)).images;
-        if (!left!.has(folder)) renamed.add(folder);
+        const hasNamesake = [...left!.keys()].some((path) => shapeOf(path) === shapeOf(folder));
+        if (hasNamesake && !left!.has(folder)) renamed.add(folder);
       }
       // The trace of one file shows no sites, so a hit is known by its number among the writes to that file.
       const hits = first.disks.flatMap((disk, i) => {

@@ -93,7 +93,7 @@ export class LimitedWrites {
       if (!isHit || recording.whyIncomplete !== undefined || (this.#idleMs > 0 && refused.length > 1)) {
         this.#missed = recording;
         if (!hit || !/DELAYED/.test(hit.resultText)) failed.misses++;
-        else if (refused.some(({ thread }) => thread !== hit.thread)) failed.overtaken++;
+        else if (refused.some(({ endMs }) => endMs < hit.endMs)) failed.overtaken++;
         else failed.lates++;
         continue;
       }
