@@ -21,7 +21,9 @@ import {
   crcAt,
   isControlAt,
   lastOffsetAt,
+  recordCountAt,
 } from '../../record/record-batch.js';
+import { copyOfRecord } from '../../record/record-input.js';
 import type { Record } from '../../record/types.js';
 import { headerFault } from '../../segment/header-fault.js';
 import { checkReadable, type Segment } from '../../segment/segment.js';
@@ -39,6 +41,7 @@ const DEFAULT_MAX_BYTES = 1024 * 1024;
 const MAX_DECODED_BYTES = 64 * 1024 * 1024;
 /** A read of a few records first takes this many bytes for each after the first, and then `growth` times as many until they suffice. */
 const FEW_RECORDS = { bytes: 256, growth: 4 };
+const FAR_MORE_RECORDS = 16;
 /** Bytes prefetched at a time when scanning a segment. */
 const WARM_BYTES = 1024 * 1024;
 
@@ -152,10 +155,11 @@ export class LogReader {
     }
   }
 
-  /** Builds the records from `offset` on. They are views of one copy of the page, and each batch that is looked at is checked. */
+  /** Builds the records from `offset` on, of a copy of the page. Each batch that is looked at is checked. */
   async #decode({ result, files }: FoundViews, offset: number, maxRecords: number): Promise<ReadResult> {
     const { views, nextOffset, highWatermark, abortedTransactions } = result;
-    const page = Buffer.concat(views);
+    const isInPlace = holdsFarMore(views, maxRecords);
+    const page = isInPlace ? views[0]! : Buffer.concat(views);
     for (const file of files) checkReadable(file);
     const aborted = abortedTransactions === undefined ? undefined : new AbortedRecords(abortedTransactions);
     const records: Record[] = [];
@@ -180,6 +184,10 @@ export class LogReader {
         } catch (error) {
           throw this.#explained(error, baseOffsetAt(page, position), files);
         }
+      }
+      if (isInPlace) {
+        for (const [i, record] of records.entries()) records[i] = copyOfRecord(record);
+        for (const file of files) checkReadable(file);
       }
       if (records.length === maxRecords) return { records, nextOffset: records.at(-1)!.offset + 1, highWatermark };
       expected = lastOffsetAt(page, position) + 1;
@@ -413,6 +421,16 @@ export class LogReader {
 
 const READ_OPTION_NAMES: readonly (keyof ReadOptions)[] = ['maxBytes', 'minBytes', 'maxWaitMs', 'isolation', 'signal'];
 const RECORD_OPTION_NAMES: readonly (keyof RecordReadOptions)[] = [...READ_OPTION_NAMES, 'maxRecords'];
+
+/** Whether a page is one uncompressed batch, of which so few records are wanted that they are copied in its place. */
+function holdsFarMore([view, ...others]: readonly Buffer[], maxRecords: number): boolean {
+  if (view === undefined || others.length > 0 || view.length < BATCH_HEADER_BYTES) return false;
+  return (
+    batchSizeAt(view, 0) === view.length &&
+    codecAt(view, 0) === 0 &&
+    recordCountAt(view, 0) >= FAR_MORE_RECORDS * maxRecords
+  );
+}
 
 function searchOf(options: ReadOptions, mayCopy: boolean): Search {
   const { maxBytes = DEFAULT_MAX_BYTES, maxWaitMs = 0, isolation, signal } = options;

@@ -54,3 +54,20 @@ test('a limit that is no positive integer is refused, and so is any limit for wh
   for (const maxRecords of [0, 1.5, '1', null]) await expect(log.read(0, { maxRecords })).rejects.toThrow(/maxRecords/);
   await expect(log.readViews(0, { maxRecords: 1 })).rejects.toThrow(/no option "maxRecords"/);
 });
+
+test('a few records of a large batch are copies, which do not hold the batch', async () => {
+  const log = await openLog();
+  const recordOf = (i) => ({
+    key: `k${i}`,
+    value: `${i}`.repeat(100),
+    headers: [{ key: 'h', value: Buffer.from(`${i}`) }],
+  });
+  await log.append(Array.from({ length: 1000 }, (_, i) => recordOf(i)));
+  const [whole, few] = [await log.read(500), await log.read(500, { maxRecords: 2 })];
+  expect(few.records).toEqual(whole.records.slice(0, 2));
+  for (const { key, value, headers } of few.records) {
+    for (const bytes of [key!, value!, headers[0]!.value!])
+      expect(bytes.fill(0).buffer.byteLength).toBeLessThan(100_000);
+  }
+  expect((await log.read(500, { maxRecords: 2 })).records).toEqual(whole.records.slice(0, 2));
+});
