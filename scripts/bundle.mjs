@@ -233,7 +233,8 @@ function publicDeclarations() {
 
 /**
  * Node.js takes about a millisecond for each file, and the bundler would make a chunk for each combination of importers. So what `varve`
- * and `varve/table` load at their start is one chunk that both share, and one for each.
+ * and `varve/table` load at their start is one chunk that both share, and one for each. The few of those files that `varve --help` needs
+ * have a small chunk of their own.
  */
 function startChunks() {
   const importsOf = (entry) => {
@@ -245,9 +246,12 @@ function startChunks() {
     files.delete(entry);
     return (id) => files.has(pathOf(id));
   };
-  const [inMain, inTable] = ['dist/src/main.js', 'dist/src/table/main.js'].map(importsOf);
+  const [inMain, inTable, inCommand] = ['main', 'table/main', 'cli/main'].map((name) =>
+    importsOf(`dist/src/${name}.js`),
+  );
   return {
     groups: [
+      { name: 'base', test: (id) => inCommand(id) && (inMain(id) || inTable(id)) },
       { name: 'store', test: (id) => inMain(id) && inTable(id) },
       { name: 'clients', test: inMain },
       { name: 'table', test: inTable },
