@@ -105,18 +105,24 @@ export class Channel<Request = unknown, Response = unknown> {
 
   /** @param bytes the encoded request, which this method may keep @internal */
   async answer(bytes: Buffer, from: number, client?: ClientDenials): Promise<Buffer> {
-    const where = `channel ${shown(this.#name)} on node ${this.#cluster.view.nodeId}`;
-    if (this.#handler === undefined) throw notServed(where);
-    if (from === 0 && !this.#servesAdmins) throw new VarveError('NOT_AUTHORIZED', `${where} is for nodes only`);
+    if (this.#handler === undefined) throw notServed(this.#where);
+    if (from === 0 && !this.#servesAdmins) throw new VarveError('NOT_AUTHORIZED', `${this.#where} is for nodes only`);
     if (from === 0 && !isPlainMsgpack(bytes))
-      throw new VarveError('INVALID_ARGUMENT', `${where}: the request uses a msgpack extension that is not allowed`);
+      throw new VarveError(
+        'INVALID_ARGUMENT',
+        `${this.#where}: the request uses a msgpack extension that is not allowed`,
+      );
     try {
       return this.#encode(await this.#handler(unpack(bytes) as Request, from, client), 'response');
     } catch (cause) {
       // PROTOCOL_ERROR and INVARIANT_BROKEN are wrapped, since they would end the connection or the node.
       if (cause instanceof VarveError && !['PROTOCOL_ERROR', 'INVARIANT_BROKEN'].includes(cause.code)) throw cause;
-      throw new VarveError('OUTCOME_UNKNOWN', `${where} failed: ${String(cause).slice(0, 1000)}`, { cause });
+      throw new VarveError('OUTCOME_UNKNOWN', `${this.#where} failed: ${String(cause).slice(0, 1000)}`, { cause });
     }
+  }
+
+  get #where(): string {
+    return `channel ${shown(this.#name)} on node ${this.#cluster.view.nodeId}`;
   }
 
   #encode(value: unknown, what: string): Buffer {
