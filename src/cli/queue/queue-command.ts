@@ -62,7 +62,7 @@ export function queueCommand(): Command {
     .argument('<queue>')
     .option(
       '--max-length <n>',
-      'the most ready messages; beyond that, the oldest is dead-lettered',
+      "the most ready messages; beyond that, a new job is refused, and a listener's oldest message is dead-lettered",
       integerArgument(0, 999_999_999_999),
     )
     .option(
@@ -72,7 +72,10 @@ export function queueCommand(): Command {
     )
     .option('--backoff-ms <list>', BACKOFF_HELP, backoffArgument)
     .option('--ack-timeout-ms <n>', TIMEOUT_HELP, integerArgument(1))
-    .option('--dead-letter-queue <queue>', 'an existing queue for its dead letters (default: they are dropped)')
+    .option(
+      '--dead-letter-queue <queue>',
+      "an existing queue for its dead letters (default: jobs are kept in QUEUE/failed, and a listener's messages are dropped)",
+    )
     .action(create);
   command
     .command('alter')
