@@ -11,7 +11,6 @@ import type { BatchTail } from './batch-tail.js';
 
 /** Extra bytes to prefetch beyond a read, to cover an index interval and batch headers. */
 const WARM_EXTRA_BYTES = 64 * 1024;
-const SMALL_BATCH_BYTES = 2048;
 /** The most segments that one read may open, however small they are. */
 const SEGMENTS_PER_READ = 64;
 const TINY_SEGMENT_BYTES = 8 * 1024;
@@ -146,13 +145,7 @@ export class BatchLocator {
       // The index locates the first batch only to within two entries, and that batch may be larger than `maxBytes`.
       [start, latest] = first.rangeOf(offset);
     }
-    const bytes = latest - start + maxBytes;
-    // Asking for the extra pages would take half the time of a read of one small batch.
-    const isResident =
-      latest > start &&
-      first.isResident(start, bytes + SMALL_BATCH_BYTES) &&
-      first.batchSizeAt(latest) <= SMALL_BATCH_BYTES;
-    if (!isResident) await first.warm(start, bytes + WARM_EXTRA_BYTES, isUrgent);
+    await first.warm(start, latest - start + maxBytes + WARM_EXTRA_BYTES, isUrgent);
     let rest = maxBytes - (first.length - latest);
     for (let count = 1, segment = first; count < SEGMENTS_PER_READ && rest > 0 && segment.end < limit; count++) {
       // Stop if the segment was compacted meanwhile, since its replacement is already in memory.
