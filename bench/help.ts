@@ -5,13 +5,13 @@ const QUESTIONS = `Usage: varve bench [options] [command]
 
 Measures the speed and the data loss of each setting, and writes a report.
 
-What does a setting cost, and what does it lose? (about a minute each)
+What does a setting cost, and what does it lose? (1 to 3 minutes each)
   $ varve bench --acks 0,1,all
   $ varve bench --replicas 1,3,5
   $ varve bench --idempotence on,off --partitions 1,12
 ... with one replica in another region, and by min.insync.replicas?
   $ varve bench --far-replica 0,70ms --min-insync 2,3
-Which acks, flush, batch size and codec should I use? (4 minutes)
+Which acks, flush, batch size and codec should I use? (5 minutes)
   $ varve bench --preset start [--rate 5000 --p99 50 --payload events.ndjson]
 How fast is my Kafka, what does flush.messages=1 cost, and what should change?
   $ varve bench --kafka host:9092

@@ -153,7 +153,7 @@ export const PRESETS: Readonly<Record<PresetName, Omit<BenchPlan, 'preset'> & { 
     // Beyond this, a run leaves out what it can do without, which ends it within four minutes unless the machine is slow.
     // It still injects all its faults.
     budgetSeconds: 225,
-    about: 'speed and loss by setting, and advice for a workload, in about 4 minutes',
+    about: 'speed and loss by setting, and advice for a workload, in about 5 minutes',
   },
   quick: {
     ...BASE,

@@ -117,7 +117,10 @@ function setupText(result: Report, { recordBytes, replicas }: CellSettings): str
   const where = remoteOf(plan) ? 'your cluster' : limits ? `emulated ${limits}` : "this machine's disk";
   const quorum =
     remoteOf(plan) === 'kafka' ? '' : ` acks=all waits for a majority of ${replicas ?? Math.min(NODES, nodes)}.`;
+  const simulated = result.powerCutSimulated ? ', and power cuts are simulated' : '';
   const losses =
-    shownFaults(result).length > 0 ? ` Losses are at ${whole(highRateOf(result, recordBytes))} records/s.` : '';
-  return `${nodes} brokers, records of ${bytes(recordBytes)}, ${where}.${quorum}${losses}`;
+    shownFaults(result).length > 0
+      ? ` Losses are at ${whole(highRateOf(result, recordBytes))} records/s${simulated}.`
+      : '';
+  return `${nodes} brokers, records of ${bytes(recordBytes)}, ${where}. Each writer awaits its acknowledgement.${quorum}${losses}`;
 }

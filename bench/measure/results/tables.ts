@@ -16,7 +16,7 @@ import type { JobsResult, PerfTestResult, ReconnectResult } from './program-resu
 const START: TableDefinition = {
   name: 'start',
   heading: 'What acks and flush cost',
-  minutes: 4,
+  minutes: 5,
   servers: [],
   runs: [{ program: 'varve', words: 'bench --preset start', trial: '--acks all --flush sync', output: '--markdown' }],
   findings([report]) {
