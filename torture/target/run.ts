@@ -171,11 +171,17 @@ async function replacing(folder: string, work: () => Promise<void>): Promise<boo
     rmSync(earlier, { recursive: true, force: true });
     renameSync(folder, earlier);
   }
+  const putBack = (): void => {
+    if (!existsSync(folder) && existsSync(earlier)) renameSync(earlier, folder);
+  };
+  // After Ctrl-C, the process exits without returning here.
+  process.once('exit', putBack);
   try {
     await work();
     return existsSync(folder);
   } finally {
+    process.off('exit', putBack);
     if (existsSync(folder)) rmSync(earlier, { recursive: true, force: true });
-    else if (existsSync(earlier)) renameSync(earlier, folder);
+    putBack();
   }
 }
