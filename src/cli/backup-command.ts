@@ -165,9 +165,7 @@ async function restore(directory: string, flags: RestoreFlags): Promise<void> {
   const lines = [`restored ${summaryOf(manifest)}`, `Start the new cluster with: ${start}`];
   lines.push('That has no TLS and no users file. To restore a cluster with them, see "varve cluster init --from".');
   if (manifest.logs.some(({ topic }) => isReservedTopicName(topic)))
-    lines.push(
-      "Add the original's listeners, such as --amqp-listen: without them, it serves no queues or broker groups.",
-    );
+    lines.push('If the original had listeners, add their flags, such as --amqp-listen.');
   const text = lines.join('\n');
   print(flags.json === true ? { clusterId, nodeId: id, data: dataDirectory, backup: manifest } : text);
   const gaps = describeGaps(manifest);

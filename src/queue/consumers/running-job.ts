@@ -96,7 +96,7 @@ export class RunningJob {
     if (this.#delivery.settledBy !== undefined || this.#lost.signal.aborted) return;
     const name = JSON.stringify(this.#delivery.queue.name);
     const advice = "call extend() in time, or raise the queue's ackTimeoutMs";
-    const error = new VarveError('TIMEOUT', `a job of queue ${name} is no longer held: ${advice}`);
+    const error = new VarveError('TIMEOUT', `a job of queue ${name} has timed out, and is no longer held: ${advice}`);
     this.abort(error);
     this.#onTimeOut(error, this.job);
   }
