@@ -19,8 +19,11 @@ import type { Recording } from './subject.js';
 const REACHES = [2, 6, 200] as const;
 /** On a busy machine the limit can come after the hold has ended. The next attempt then has the next of these. */
 const HOLDS_MS = [40, 160, 640] as const;
-/** The limit is the process's, so another thread's write can take the error while the chosen one is held. A longer hold only invites that. */
-const OVERTAKEN_MAX = 2;
+/**
+ * Threads race, so another write can be in the chosen one's place, or take the error while that is held. A longer hold does not help then,
+ * and over the widest reach it takes minutes.
+ */
+const RACES_MAX = 2;
 /** After a short write, the write of its rest and the next one are held too. */
 const HELD_AFTER = 2;
 
@@ -70,8 +73,8 @@ export class LimitedWrites {
     const index = counted(this.#first).indexOf(call);
     const what = kind.isShort ? 'stores only a part' : kind.isLasting ? 'fails, and the disk stays full' : 'fails';
     const fault = `fail-write: one write ${what}`;
-    const failed = { misses: 0, lates: 0, overtaken: 0 };
-    while (failed.misses < REACHES.length && failed.lates < HOLDS_MS.length && failed.overtaken < OVERTAKEN_MAX) {
+    const failed = { misses: 0, lates: 0, races: 0 };
+    while (failed.misses < REACHES.length && failed.lates < HOLDS_MS.length && failed.races < RACES_MAX) {
       const reach = REACHES[failed.misses]!;
       const holdMs = HOLDS_MS[failed.lates]!;
       if (this.#runsLeft-- < 1) return false;
@@ -93,7 +96,7 @@ export class LimitedWrites {
       if (!isHit || recording.whyIncomplete !== undefined || (this.#idleMs > 0 && refused.length > 1)) {
         this.#missed = recording;
         if (!hit || !/DELAYED/.test(hit.resultText)) failed.misses++;
-        else if (refused.some(({ endMs }) => endMs < hit.endMs)) failed.overtaken++;
+        else if (!isHit && (recording.limitedMs ?? Infinity) <= hit.endMs) failed.races++;
         else failed.lates++;
         continue;
       }

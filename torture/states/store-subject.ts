@@ -157,6 +157,7 @@ export class StoreSubject implements Subject {
       load: scene.load ?? this.load,
       whyIncomplete: disk.whyIncomplete,
       hits: tracer.hits,
+      limitedMs: tracer.limitedMs,
       isStore: true,
       isPrepared,
     };

@@ -88,6 +88,8 @@ export interface Recording {
   readonly whyIncomplete: string | undefined;
   /** How many calls were held or failed. */
   readonly hits: number;
+  /** @see Tracer.limitedMs */
+  readonly limitedMs?: number | undefined;
   readonly isStore?: boolean;
   /** Whether a store existed before the recording, so that a failure before its first promise counts. */
   readonly isPrepared?: boolean;

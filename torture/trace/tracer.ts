@@ -49,6 +49,8 @@ export class Tracer {
   readonly command: readonly string[];
   /** How many calls have been held or have failed. */
   hits = 0;
+  /** When the limit on the size of files was set, if it was. */
+  limitedMs: number | undefined;
   readonly #place: TracePlace;
   readonly #isFiltered: boolean;
   readonly #hasLimit: boolean;
@@ -152,7 +154,10 @@ export class Tracer {
         const limit = this.#limit;
         if (write && limit?.count(Number(thread), write, file!)) {
           this.hits++;
-          this.#whileHeld(() => limit.impose(Number(thread), file!));
+          this.#whileHeld(() => {
+            limit.impose(Number(thread), file!);
+            this.limitedMs = Date.now();
+          });
         }
         if (tooLarge && limit) this.#whileHeld(() => limit.lift());
         if (sync) hasSynced = true;
