@@ -82,7 +82,7 @@ export const PRODUCTION: TableDefinition = kafkaTable(
   {
     name: 'production',
     heading: 'Production load',
-    minutes: 24,
+    minutes: 40,
     rows: 'production-lz4,production-keyed',
     seconds: 10,
     flags: '--warmup 0.35',

@@ -95,7 +95,7 @@ const RABBITMQ: TableDefinition = {
 const JOBS: TableDefinition = {
   name: 'jobs',
   heading: 'Jobs',
-  minutes: 2,
+  minutes: 3,
   servers: [redis.server!],
   runs: [
     { program: 'measure', words: `jobs --rounds ${LEAD_ROUNDS}`, trial: '--rounds 1 --round-ms 100', output: '--json' },
