@@ -131,7 +131,7 @@ export const SUSTAINED: TableDefinition = kafkaTable(
   {
     name: 'sustained',
     heading: 'Sustained load',
-    minutes: 22,
+    minutes: 28,
     rows: 'sustained-full',
     seconds: 20,
     flags: `--partitions ${SUSTAINED_PARTITIONS} --warmup 0.35`,
