@@ -1,6 +1,12 @@
 // `read` with `maxRecords` gives the same records as a whole read, in pages of exactly that many.
-import { expect, test } from 'vitest';
+import { closeSync, openSync, writeSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+import { openStore } from '../../../src/main.js';
 import { producedBatch } from '../../../torture/images/produced-batch.js';
+import { requireAddon } from '../../requirements.js';
+import { SMALL_STORE } from '../../store/small-store.js';
+import { temporaryDirectory } from '../../temporary-directory.js';
 import { sharedStore } from '../shared-store.js';
 
 const openLog = sharedStore();
@@ -70,4 +76,17 @@ test('a few records of a large batch are copies, which do not hold the batch', a
       expect(bytes.fill(0).buffer.byteLength).toBeLessThan(100_000);
   }
   expect((await log.read(500, { maxRecords: 2 })).records).toEqual(whole.records.slice(0, 2));
+});
+
+test('a corrupted byte anywhere in a large batch fails the read of one of its records', async () => {
+  requireAddon();
+  const directory = temporaryDirectory();
+  const store = await openStore(directory, { ...SMALL_STORE, create: true });
+  onTestFinished(() => store.close());
+  const log = await store.openLog('events', 0);
+  await log.append(Array.from({ length: 1000 }, () => ({ value: 'x'.repeat(100) })));
+  const fd = openSync(join(directory, log.fileOf(0)), 'r+');
+  writeSync(fd, 'y', 100_000);
+  closeSync(fd);
+  await expect(log.read(0, { maxRecords: 1 })).rejects.toMatchObject({ code: 'CORRUPT_LOG' });
 });
