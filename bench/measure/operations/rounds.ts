@@ -79,7 +79,7 @@ async function runUntilCompiled({ run, prepare }: Side, limitMs: number): Promis
 }
 
 /** @returns whether two successive rounds have agreed */
-async function warmUp(round: () => Promise<number>): Promise<boolean> {
+export async function warmUp(round: () => Promise<number>): Promise<boolean> {
   let previous = await round();
   for (let i = 1; i < WARM.rounds; i++) {
     const latest = await round();
