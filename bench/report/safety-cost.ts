@@ -58,6 +58,7 @@ function producerText(column: Column, rows: readonly CellSettings[]): string {
   const { partitions = 1, lingerMs = 0 } = first;
   const isListed = (name: string): boolean => listedSettings(rows).some((one) => one.name === name);
   const hasJavaRules = first.environment === 'kafka';
+  const inFlight = Math.max(...loads.map(({ window }) => window));
   const facts = [
     hasJavaRules ? "a producer with the rules of Kafka's Java client" : "Varve's own producer",
     !isListed('partitions') && `${partitions} partition${partitions === 1 ? '' : 's'}`,
@@ -65,7 +66,7 @@ function producerText(column: Column, rows: readonly CellSettings[]): string {
     !isListed('lingerMs') && `linger.ms=${lingerMs}`,
     hasJavaRules
       ? `${BATCHES_IN_FLIGHT} requests in flight per broker`
-      : `up to ${whole(Math.max(...loads.map(({ window }) => window)))} records in flight`,
+      : `up to ${whole(inFlight)} record${inFlight === 1 ? '' : 's'} in flight`,
   ];
   return `${columnName(column).replace('no', 'No')}: ${facts.filter(Boolean).join(', ')}.`;
 }
