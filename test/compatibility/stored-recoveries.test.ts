@@ -9,7 +9,6 @@ import { temporaryDirectory } from '../temporary-directory.js';
 import { lead, produce, readPartition } from './cluster-data.mjs';
 import { startHealing, TOPIC } from './recovery-data.mjs';
 import { unpackFixture } from './release.mjs';
-import { onRequest } from '../requirements.js';
 
 const [SURVIVOR, PARTNER] = [1, 2];
 const eventually = (check) => vi.waitFor(check, { timeout: 45_000, interval: 200 });
@@ -43,10 +42,10 @@ async function expectWhole(cluster, records) {
 }
 
 /** Does what the partition's description advises. */
-async function recover({ admin }, allow, without = []) {
+async function recover({ admin }, allow) {
   await eventually(async () => {
     expect((await admin.describePartition(TOPIC, 0)).advice.join()).toContain(`--allow ${allow}`);
-    expect(await admin.recoverPartitions({ topic: TOPIC, allow, without })).toMatchObject([{ outcome: 'recovered' }]);
+    expect(await admin.recoverPartitions({ topic: TOPIC, allow })).toMatchObject([{ outcome: 'recovered' }]);
   });
 }
 
@@ -57,6 +56,7 @@ test.each([
   ['refilling', 'the partner returns to an attempt of 0.6.0', { release: 'fcf866be' }],
   ['refilling', 'the partner returns to an attempt of 0.7.0', { release: 'af88ea51' }],
   ['refilling', 'the partner returns to an attempt of 0.8.0', { release: '0377c0e6' }],
+  ['fenced', 'the partner stays away', { absent: PARTNER }],
   ...sized(
     [],
     [
@@ -73,12 +73,6 @@ test.each([
 ])('a partition that was %s heals by itself when %s', async (stage, _, faults) => {
   const cluster = await upgraded(stage, faults);
   await expectWhole(cluster, [...cluster.onBoth, ...cluster.onSurvivor]);
-});
-
-test('a fenced partition whose partner stays away is recovered without a loss', onRequest('FULL_SIZE'), async () => {
-  const cluster = await upgraded('fenced', { absent: PARTNER });
-  await recover(cluster, 'no-loss', [PARTNER]);
-  await expectWhole(cluster, cluster.onBoth);
 });
 
 test.each(sized(['refilling'], ['refilling', 'fenced']))(
