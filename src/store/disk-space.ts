@@ -65,12 +65,21 @@ const REVIEW_MS = 500;
 const INODES_ADVICE = 'delete records, or other files on that disk (see df -i)';
 /** What must fit beside a refused append before its shortage counts as over: a new file, and the append's place in the journal. */
 const MARGIN_BYTES = MIB;
+/**
+ * Without descriptors or inodes no checkpoint may finish, so the journal only grows, and at `journalMaxBytes` even elections would wait. To
+ * prevent that, records and deletions are each refused once the journal has reached their share of `journalMaxBytes`.
+ */
+const LENGTHENED_SHARE = { records: 1 / 2, deletions: 3 / 4 };
 
 /** The open store, as its allocator sees it. */
 export interface SpaceUser {
   readonly journal: Pick<Journal, 'retry'>;
   /** The most that the journal allocates to store the pending appends, and one more of `bytes`. */
   journalBytes(bytes: number): number;
+  /** All that the journal has taken since the store was opened. */
+  journalledBytes(): number;
+  /** What the journal holds beyond the last checkpoint, as a share of `journalMaxBytes`. */
+  uncoveredShare(): number;
   /** Frees the files that the store holds without needing them. @returns whether there were any */
   releaseUnused(): boolean;
   /** Called when an append or the journal has found no space. */
@@ -97,6 +106,11 @@ export class DiskSpace implements LogSpace {
    */
   #loans = { count: 0, reserveBytes: 0, headroomBytes: 0 };
   #journalSpace: JournalSpace = 'enough';
+  /**
+   * While the journal's next file cannot be made, the current one is lengthened. Records are refused once `journalledBytes`
+   * reach this value: their value when the shortage began, plus the maximum size of a journal file.
+   */
+  #lengthenToBytes = Infinity;
   /** How often reserved space was freed for the journal since it stalled. */
   #journalSlices = 0;
   /** Whether the store waits for space when the disk is full. False while it opens or closes. */
@@ -155,7 +169,8 @@ export class DiskSpace implements LogSpace {
   get shortage(): Shortage | undefined {
     if (this.#reserve.bytes < this.#wholeBytes) return this.#reserveLacks;
     if (this.#isJournalShort || this.#lack !== undefined) return 'space';
-    return this.#journalSpace === 'no-descriptor' ? 'descriptors' : this.#passing?.shortage;
+    if (this.#journalSpace === 'no-descriptor') return 'descriptors';
+    return this.#isJournalTooLongFor('records') ? 'space' : this.#passing?.shortage;
   }
 
   /** Whether the reserve is in use, or the journal is about to need it. */
@@ -175,8 +190,17 @@ export class DiskSpace implements LogSpace {
     return space === 'lengthened' && this.#runtime.disk.lacksInodes();
   }
 
+  /** Whether a journal that cannot make its next file has been lengthened as far as it may be for such appends. */
+  #isJournalTooLongFor(kind: keyof typeof LENGTHENED_SHARE): boolean {
+    if (this.#lengthenToBytes === Infinity) return false;
+    if (this.#user!.uncoveredShare() >= LENGTHENED_SHARE[kind]) return true;
+    return kind === 'records' && this.#user!.journalledBytes() >= this.#lengthenToBytes;
+  }
+
   /** Allocates the journal's space for an append of this length. @returns the refusal, if that is not possible */
-  admit(claim: SpaceClaim, bytes: number): VarveError | undefined {
+  admit(claim: SpaceClaim, bytes: number, mayDelete: boolean): VarveError | undefined {
+    if (this.#isJournalTooLongFor(mayDelete && claim !== 'records' ? 'deletions' : 'records'))
+      return this.refusal('the journal cannot make its next file', this.shortage);
     const isCovered = !this.isSpent && this.#cover(bytes);
     if (claim === 'records' && this.headroom.isInUse) return this.refusal('what is left is kept for emptying queues');
     if (isCovered) return undefined;
@@ -320,6 +344,9 @@ export class DiskSpace implements LogSpace {
 
   set journalSpace(space: JournalSpace) {
     this.#journalSpace = space;
+    if (space === 'enough') this.#lengthenToBytes = Infinity;
+    else if ((space === 'no-descriptor' || space === 'lengthened') && this.#lengthenToBytes === Infinity)
+      this.#lengthenToBytes = this.#user!.journalledBytes() + this.#bounds.journalFileBytes.max;
     this.#endLoan(this.#journalSlices);
     this.#journalSlices = 0;
     if (space !== 'enough' && space !== 'no-descriptor') this.#user!.onLack();

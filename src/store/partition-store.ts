@@ -45,12 +45,6 @@ import type { CompactionStats } from '../log/compaction-report.js';
 
 /** How long appends wait for a checkpoint that frees space, before they are refused. */
 const OWN_SPACE_MS = 500;
-/**
- * Without descriptors or inodes no checkpoint may finish, so the journal only grows, and at `journalMaxBytes` even elections would wait. To
- * prevent that, records and deletions are each refused once the journal has reached their share of `journalMaxBytes`.
- */
-const LENGTHENED_SHARE = { records: 1 / 2, deletions: 3 / 4 };
-
 /** Counters of a store since it was opened. */
 export interface StoreStats {
   readonly journal: JournalStats;
@@ -133,11 +127,6 @@ export class Store {
   /** The plan's `checkpointAtBytes` when `#watchJournal` last ran. */
   #watchedPlanBytes = 0;
   /**
-   * While the journal's next file cannot be made, the current one is lengthened. Records are refused once `journalledBytes`
-   * reach this value: their value when the shortage began, plus the maximum size of a journal file.
-   */
-  #lengthenToBytes = Infinity;
-  /**
    * Makes the store stop waiting for disk space or descriptors. Set while it waits for the journal's first file, and once it is closing.
    */
   #giveUp: ((shortage: Shortage) => void) | undefined;
@@ -190,12 +179,6 @@ export class Store {
       onFailure: (error) => this.#fail(error),
       onSpace: (journalSpace) => {
         space.journalSpace = journalSpace;
-        if (journalSpace === 'enough') this.#lengthenToBytes = Infinity;
-        else if (
-          (journalSpace === 'no-descriptor' || journalSpace === 'lengthened') &&
-          this.#lengthenToBytes === Infinity
-        )
-          this.#lengthenToBytes = this.#queue.journalledBytes + bounds.journalFileBytes.max;
       },
     });
     this.#plan = new SpacePlan({
@@ -251,6 +234,8 @@ export class Store {
     space.attach({
       journal: this.#journal,
       journalBytes: (bytes) => this.#plan.journalBytes(bytes),
+      journalledBytes: () => this.#queue.journalledBytes,
+      uncoveredShare: () => this.#checkpointer.uncoveredBytes / this.#journalMaxBytes,
       releaseUnused: () => this.#releaseUnused(),
       onLack: () => this.#freeOwnSpace(),
       giveUp: (shortage) => this.#giveUp?.(shortage),
@@ -698,18 +683,9 @@ export class Store {
     };
   }
 
-  /** Whether an append may lengthen a journal that cannot make its next file. */
-  #mayLengthen(claim: SpaceClaim, mayDelete: boolean): boolean {
-    const share = this.#checkpointer.uncoveredBytes / this.#journalMaxBytes;
-    if (mayDelete && claim !== 'records') return share < LENGTHENED_SHARE.deletions;
-    return share < LENGTHENED_SHARE.records && this.#queue.journalledBytes < this.#lengthenToBytes;
-  }
-
   #admit(claim: SpaceClaim, bytes: number, mayDelete: boolean): VarveError | undefined {
-    if (this.#lengthenToBytes < Infinity && !this.#mayLengthen(claim, mayDelete))
-      return this.#space.refusal('the journal cannot make its next file', this.#space.shortage);
     try {
-      return this.#space.admit(claim, bytes);
+      return this.#space.admit(claim, bytes, mayDelete);
     } catch (error) {
       throw this.#fail(error);
     }

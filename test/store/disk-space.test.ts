@@ -159,19 +159,51 @@ describe('closing a log on a full disk', () => {
   });
 });
 
-// A node stops the journal's wait some time before it closes the store.
-test('a journal gets the reserve only once it waits for space, even if the store no longer waits', async () => {
-  const MIB = 1024 * 1024;
+const MIB = 1024 * 1024;
+
+/** An allocator without a store, which the test stands in for. */
+async function startedAllocator(isReserveGiven, facts = {}) {
   const fileSystem = new TwinFileSystem();
   const disk = new TwinDisk(fileSystem, { scheduler: new PromptScheduler() });
   const journalFileBytes = { min: MIB, max: MIB };
   const bounds = { journalFileBytes, reserveBytes: { min: 4 * MIB, max: 4 * MIB }, journalGroupMaxBytes: MIB };
-  const space = new DiskSpace({ disk, path: '/store', environment }, { ...bounds, isReserveGiven: true });
+  const space = new DiskSpace({ disk, path: '/store', environment }, { ...bounds, isReserveGiven });
   const user = { journalBytes: () => MIB, releaseUnused: () => false, onLack: vi.fn(), giveUp: vi.fn() };
   const retry = vi.fn();
   await space.adopt();
-  space.attach({ ...user, journal: { retry } });
+  space.attach({ ...user, ...facts, journal: { retry } });
   await space.start();
+  return { fileSystem, disk, space, user, retry };
+}
+
+// If `whenSpace` resolved while appends are refused, the manual's retry would spin and starve the journal's own retries.
+test.each([
+  ['by a whole file', { journalled: MIB, share: 0.1 }],
+  ['to half of its limit', { journalled: 1, share: 0.5 }],
+])('a journal that was lengthened %s is a shortage until it has its next file', async (_, grown) => {
+  let journal = { journalled: 0, share: 0 };
+  const facts = { journalledBytes: () => journal.journalled, uncoveredShare: () => journal.share };
+  const { space } = await startedAllocator(false, facts);
+  space.journalSpace = 'lengthened';
+  expect([space.admit('records', 100, false), space.shortage]).toEqual([undefined, undefined]);
+
+  journal = grown;
+  expect([space.admit('records', 100, false)?.code, space.shortage]).toEqual(['DISK_FULL', 'space']);
+  expect(space.admit('shrinking', 100, true)).toBeUndefined();
+  const onSpace = vi.fn();
+  const waiting = space.whenSpace().then(onSpace);
+  await space.review();
+  expect(onSpace).not.toHaveBeenCalled();
+
+  space.journalSpace = 'enough';
+  await waiting;
+  expect([space.admit('records', 100, false), space.shortage]).toEqual([undefined, undefined]);
+  await space.stop();
+});
+
+// A node stops the journal's wait some time before it closes the store.
+test('a journal gets the reserve only once it waits for space, even if the store no longer waits', async () => {
+  const { fileSystem, disk, space, user, retry } = await startedAllocator(true);
   fileSystem.foreignBytes += fileSystem.freeSpace().freeBytes;
 
   space.journalSpace = 'lacking';
@@ -237,7 +269,6 @@ test('a log whose creation hit a full disk keeps its identity at the next attemp
  * allocate another, and refused all records.
  */
 describe('reserve left by the previous run', () => {
-  const MIB = 1024 * 1024;
   const OPTIONS = { create: true, journalFileBytes: MIB, journalMaxBytes: 8 * MIB, reserveBytes: 16 * MIB };
 
   test('a store whose reserve already exists accepts records, however little other space is free', async () => {
@@ -258,7 +289,6 @@ describe('reserve left by the previous run', () => {
  * for a deletion, although descriptors were available again at once.
  */
 describe('waiting for space after running out of file descriptors', () => {
-  const MIB = 1024 * 1024;
   const OPTIONS = { create: true, journalFileBytes: MIB };
 
   test('a wait for space ends when file descriptors are available again', async () => {
