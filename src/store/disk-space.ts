@@ -167,10 +167,17 @@ export class DiskSpace implements LogSpace {
 
   /** The resource that is lacking while appends are refused, or since an append has failed to get it; otherwise undefined. */
   get shortage(): Shortage | undefined {
+    return this.hardShortage ?? (this.#isJournalTooLongFor('records') ? 'space' : undefined);
+  }
+
+  /**
+   * Like `shortage`, without a journal that is merely too long for more records. There is still room then for the work that frees space,
+   * such as copying old messages forward, so that work must go on.
+   */
+  get hardShortage(): Shortage | undefined {
     if (this.#reserve.bytes < this.#wholeBytes) return this.#reserveLacks;
     if (this.#isJournalShort || this.#lack !== undefined) return 'space';
-    if (this.#journalSpace === 'no-descriptor') return 'descriptors';
-    return this.#isJournalTooLongFor('records') ? 'space' : this.#passing?.shortage;
+    return this.#journalSpace === 'no-descriptor' ? 'descriptors' : this.#passing?.shortage;
   }
 
   /** Whether the reserve is in use, or the journal is about to need it. */

@@ -411,7 +411,7 @@ export class Store {
         storeBytes += sizeBytes;
         if (headroom.topics.has(topic)) logBytes += sizeBytes;
       }
-      const lacksSpace = space.shortage === 'space';
+      const lacksSpace = space.hardShortage === 'space';
       const sizes = {
         journalFileBytes: this.#plan.journalFileBytes,
         reserveBytes: space.wholeBytes,
@@ -445,7 +445,7 @@ export class Store {
       checkpointer: this.#checkpointer,
       journalFileBytes: () => this.#plan.journalFileBytes,
       checkAccepting: () => checkAccepting(this.#host),
-      lacksSpace: () => this.#space.shortage !== undefined,
+      lacksSpace: () => this.#space.hardShortage !== undefined,
       checkpoint: () => this.checkpoint(),
     };
     return this.#erasures.run(async () => {

@@ -189,7 +189,7 @@ test.each([
 
   journal = grown;
   expect([space.admit('records', 100, false)?.code, space.shortage]).toEqual(['DISK_FULL', 'space']);
-  expect(space.admit('shrinking', 100, true)).toBeUndefined();
+  expect([space.admit('shrinking', 100, true), space.hardShortage]).toEqual([undefined, undefined]);
   const onSpace = vi.fn();
   const waiting = space.whenSpace().then(onSpace);
   await space.review();
