@@ -1,5 +1,6 @@
 // Hosts whose nodes share a disk, on simulated time. The referee fails a run that acknowledges or discards a record on too few disks.
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { Moves } from '../../../src/controller/moves.js';
 import { Producer } from '../../../src/main.js';
 import { INTERNAL, leaderOf, votersOf } from '../large-cluster.js';
 import { NO_QUEUES, SimulatedCluster } from '../simulated-cluster.js';
@@ -61,6 +62,20 @@ test("an operator's recovery waits for another disk, says so, and goes on when a
     cluster.sim(5).start();
     await producer.send({ topic: 't', value: 'more' });
     expect(votersOf(cluster, 't')).toEqual([1, 5]);
+  }));
+
+test('a former replica is kept while the new ones are on fewer disks, if no operator is known to have chosen that', () =>
+  simulate([1, 2], async ({ cluster, admin, holds }) => {
+    // A move that was stored at feature level 9 has no record of who chose it.
+    const choose = vi.spyOn(Moves.prototype, 'choose').mockReturnValue();
+    onTestFinished(() => choose.mockRestore());
+    cluster.referee.expectDisks('t', 1);
+    await admin.moveReplicas('t', 0, [1, 4]);
+    await cluster.sleep(20_000);
+    expect(holds(2)).toBe(true);
+    expect(JSON.stringify(cluster.sim(2).node.figures())).toContain('on fewer disks than before');
+    await admin.moveReplicas('t', 0, [1, 3]);
+    await cluster.until(() => !holds(2));
   }));
 
 test('replicas that an operator has put on one disk stay there, and the former one is emptied', () =>
